@@ -6,6 +6,7 @@
 //! them alone.
 
 mod net;
+mod overrides;
 mod registry;
 mod replica;
 mod section;
@@ -19,13 +20,14 @@ pub use net::{
     Action, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule, Network, Peer,
     PortRange, Protocol, RecordType, Route, RouteKind, Upstream, Where,
 };
+pub use overrides::{EngineOverrides, NAMESPACE_MODES, is_time_zone};
 pub use registry::registry_of;
 pub use replica::{
-    Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountSource, Pull, ReplicaSpec,
-    Resources, Restart, RestartPolicy, Security, Stop, Ulimit, UpdateOrder,
+    Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountOptions, MountSource,
+    Pull, ReplicaSpec, Resources, Restart, RestartPolicy, Security, Stop, Ulimit, UpdateOrder,
 };
 pub use section::{Section, SectionHashes};
-pub use volume::{VolumeKind, volume_kind};
+pub use volume::{Upload, VolumeKind, VolumeOrigin, is_anonymous_volume, volume_kind};
 
 use crate::id::{FileId, ReplicaId, ServiceId, VolumeId};
 use crate::secret::Secret;
@@ -184,6 +186,12 @@ pub struct Volume {
     /// Who uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_service_id: Option<ServiceId>,
+    /// Who creates it; the agent when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<VolumeOrigin>,
+    /// Files that the agent keeps in it. Where two overlap, the later one wins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<Upload>,
 }
 
 impl Volume {

@@ -81,3 +81,8 @@ pub const HOST_LOG_AT_ONCE: u32 = 1000;
 pub const CONNECTS_PER_SECOND: u32 = 1;
 /// Connections of a host at once, each after the other's end.
 pub const CONNECTS_AT_ONCE: u32 = 60;
+
+/// Largest blob in bytes. Longer content is split (R25).
+pub const MAX_BLOB: usize = 2 << 20;
+/// Largest archive of one uploaded file or directory, in bytes.
+pub const MAX_UPLOAD: usize = 256 << 20;

@@ -1,5 +1,6 @@
 //! What a host says about its replicas and about each item of a desired state.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,25 @@ pub struct ReplicaReport {
     /// Why it was not started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_reason: Option<String>,
+    /// What its image reference resolved to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resolved_image: Option<ResolvedImage>,
+    /// Engine names of its anonymous volumes, by mount point.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub anonymous_volumes: BTreeMap<String, String>,
+    /// A problem that does not stop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// The exact image behind a tag (R44).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolvedImage {
+    /// The registry digest, or the image id of a local image.
+    pub digest: String,
+    /// Whether it is an image id, which other hosts cannot pull.
+    #[serde(default)]
+    pub local: bool,
 }
 
 impl ReplicaReport {
@@ -76,6 +96,9 @@ impl ReplicaReport {
             last_error: None,
             last_log_lines: Vec::new(),
             held_reason: None,
+            resolved_image: None,
+            anonymous_volumes: BTreeMap::new(),
+            warning: None,
         }
     }
 }

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub mod bind;
 pub mod health;
+mod host_access;
 pub mod image;
 pub mod limits;
 pub mod mount;
@@ -17,15 +19,19 @@ pub mod project;
 pub mod rollout;
 
 pub use health::{Check, Health};
+pub use host_access::HostAccess;
+pub use host_proto::desired::{EngineOverrides, VolumeOrigin};
 pub use image::{ImageRef, InvalidImage, Pull, is_registry};
 pub use limits::{Logging, Resources, Restart, Security, Stop, Ulimit};
 pub use mount::{FileAccess, Mount, MountSource};
 pub use net::{Attachment, ExtraHost, HostAddress, Port, Protocol};
-pub use project::{DEFAULT_NETWORK, NetworkSpec, Shared, VolumeSpec};
+pub use project::{DEFAULT_NETWORK, JoinedNetwork, NetworkSpec, Shared, VolumeSpec};
 pub use rollout::{Condition, Dependency, Order, Placement, Reservation, Scale, Spread, Update};
 
 /// The version of the document that this program writes, and the newest that it reads.
 pub const FORMAT: u32 = 1;
+/// The key in [`ServiceSpec::image_pins`] that applies to every host.
+pub const ANY_HOST: &str = "*";
 /// The most replicas of a service.
 pub const MAX_REPLICAS: u32 = 1000;
 /// The longest name of a project, a service, a network or a volume, in bytes. `<service>-<number>` is a label of DNS,
@@ -56,6 +62,16 @@ pub struct ServiceSpec {
     /// is.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared: Shared,
+    /// Whether it runs to completion: a replica is ready only when it has exited with 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub one_shot: bool,
+    /// Whether it was deployed with `--allow-host-access`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_access: bool,
+    /// What the image tag resolved to when the release first ran: a registry digest under [`ANY_HOST`], or the id of a
+    /// local image under the id of its host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_pins: BTreeMap<String, String>,
 }
 
 /// What each replica of a service is.
@@ -120,6 +136,12 @@ pub struct ContainerSpec {
     /// Whether a small first process passes signals on and collects dead children.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub init: bool,
+    /// Further Engine API fields.
+    #[serde(default, skip_serializing_if = "EngineOverrides::is_empty")]
+    pub engine: EngineOverrides,
+    /// Content of its relative bind mounts, by [`bind::subpath`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub uploads: BTreeMap<String, bind::Archive>,
 }
 
 /// Why a stored document is not read.
@@ -158,6 +180,28 @@ impl ServiceSpec {
         self.container.volume_names()
     }
 
+    /// The update order when none is given: stop-first where two replicas would share data, an address or a device.
+    pub fn default_order(&self) -> Order {
+        let ContainerSpec { engine, networks, .. } = &self.container;
+        let exclusive = self.is_bound()
+            || engine.network_mode().is_some_and(|mode| mode != "none")
+            || engine.config.contains_key("Volumes")
+            || engine.host_config.contains_key("Devices")
+            || networks.iter().any(|it| it.ipv4_address.is_some());
+        if exclusive { Order::StopFirst } else { Order::StartFirst }
+    }
+
+    /// Whether exit code 0 means that a replica has completed. A server that exits has not.
+    pub fn can_complete(&self) -> bool {
+        self.one_shot || (self.container.restart != Restart::Always && self.ports.is_empty())
+    }
+
+    /// The digest that replicas on a host run, if it is known.
+    pub fn image_digest(&self, host: &host_proto::id::HostId) -> Option<&str> {
+        let pin = self.image_pins.get(host.as_str()).or_else(|| self.image_pins.get(ANY_HOST));
+        self.container.image.digest().or(pin.map(String::as_str))
+    }
+
     /// Whether replicas must not be started elsewhere on their own: there is to be only one, or they have data.
     pub fn is_bound(&self) -> bool {
         self.scale == Scale::Singleton || self.container.has_volume()
@@ -188,6 +232,8 @@ impl ContainerSpec {
             logging: Logging::default(),
             security: Security::default(),
             init: true,
+            engine: EngineOverrides::default(),
+            uploads: BTreeMap::new(),
         }
     }
 
@@ -199,8 +245,13 @@ impl ContainerSpec {
 
     /// Whether data of it outlives a replica.
     pub fn has_volume(&self) -> bool {
-        let lasts =
-            |mount: &Mount| matches!(mount.source, MountSource::Volume { .. } | MountSource::HostPath { .. });
+        let lasts = |mount: &Mount| match &mount.source {
+            MountSource::Volume { .. } => mount.bind_subpath().is_none_or(|path| {
+                !mount.read_only && !self.uploads.get(path).is_some_and(|it| it.text_file)
+            }),
+            MountSource::HostPath { path, .. } => !host_proto::desired::is_time_zone(path, mount.read_only),
+            _ => false,
+        };
         self.mounts.iter().any(lasts)
     }
 }

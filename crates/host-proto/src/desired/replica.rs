@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use super::EngineOverrides;
 use crate::id::{FileId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use crate::secret::Secret;
 
@@ -93,6 +94,18 @@ pub struct ReplicaSpec {
     /// Replicas of other services that must be ready before it is started the first time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<ReplicaId>,
+    /// Further Engine API fields.
+    #[serde(default, skip_serializing_if = "EngineOverrides::is_empty")]
+    pub engine: EngineOverrides,
+    /// Whether it was deployed with host access. The host must permit that too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_access: bool,
+    /// The replica behind each `service:NAME` in `engine`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub joins: BTreeMap<String, ReplicaId>,
+    /// Anonymous volumes of its predecessors, by mount point. Reused where it would get a new one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited_volumes: BTreeMap<String, String>,
 }
 
 fn yes() -> bool {
@@ -170,6 +183,36 @@ pub struct Mount {
     /// Whether it may only read.
     #[serde(default)]
     pub read_only: bool,
+    /// How it is mounted.
+    #[serde(default, skip_serializing_if = "MountOptions::is_empty")]
+    pub options: MountOptions,
+}
+
+/// Options of a mount; each applies to one kind of source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountOptions {
+    /// Volume: the image's files are not copied into it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_copy: bool,
+    /// Volume: only this relative path of it is mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<String>,
+    /// Tmpfs: permission bits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<u32>,
+    /// Host path: a missing directory is created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub create: bool,
+    /// Host path: mount propagation, such as `rslave`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub propagation: Option<String>,
+}
+
+impl MountOptions {
+    /// Whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What is mounted.
@@ -291,6 +334,9 @@ pub struct Health {
     pub retries: u32,
     /// So many successes in a row make it healthy, for `http` and `tcp` (R68).
     pub success_threshold: u32,
+    /// Request headers of an `http` check, including `Host`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, Secret>,
 }
 
 impl Default for Health {
@@ -302,6 +348,7 @@ impl Default for Health {
             start_period_ms: 0,
             retries: 3,
             success_threshold: 1,
+            headers: BTreeMap::new(),
         }
     }
 }

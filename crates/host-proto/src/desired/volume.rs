@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 /// Options of a file system in memory.
 const MEMORY: &[&str] = &["gid", "mode", "nr_inodes", "size", "uid"];
 /// Options of a file system of another machine. None names a file of the host.
@@ -129,6 +131,38 @@ fn host_path(path: &str) -> VolumeKind<'_> {
     } else {
         VolumeKind::Refused(format!("the device {path:?} ought to be an absolute path without \"..\""))
     }
+}
+
+/// A volume that is identified by its engine name instead of our label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeOrigin {
+    /// Used if it exists, else created. Deleted only if it was created for this project.
+    Named,
+    /// Created by the engine for a container of ours.
+    Anonymous,
+    /// Must exist, and is never deleted.
+    #[serde(other)]
+    External,
+}
+
+/// Whether a name is one that the engine generates for anonymous volumes.
+pub fn is_anonymous_volume(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// An uploaded file or directory inside a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upload {
+    /// Its path in the volume.
+    pub path: String,
+    /// SHA-256 of the blobs that form its tar archive, whose one top-level entry is `root`.
+    /// Empty: only a directory is created.
+    #[serde(default)]
+    pub chunks: Vec<String>,
+    /// Whether a container can write to it.
+    #[serde(default)]
+    pub writable: bool,
 }
 
 #[cfg(test)]

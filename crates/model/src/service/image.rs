@@ -32,6 +32,8 @@ pub enum Pull {
     Missing,
     /// Before every start.
     Always,
+    /// Never: the host must have it.
+    Never,
 }
 
 /// Why a text names no image.

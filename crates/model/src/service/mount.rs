@@ -12,6 +12,19 @@ pub struct Mount {
     /// Whether the replica may only read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
+    /// For a volume: only this relative path of it, without `.` and `..`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<String>,
+    /// For a host path: mount propagation, such as `rslave`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub propagation: Option<String>,
+}
+
+impl Mount {
+    /// A mount without options.
+    pub const fn new(target: String, source: MountSource, read_only: bool) -> Self {
+        Self { target, source, read_only, subpath: None, propagation: None }
+    }
 }
 
 /// What a mount shows.

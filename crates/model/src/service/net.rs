@@ -13,12 +13,15 @@ pub struct Attachment {
     /// Further names of the service on this network, in order of the alphabet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
+    /// A fixed address in the subnet of the network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv4_address: Option<std::net::Ipv4Addr>,
 }
 
 /// A port of the host that leads to the replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, PartialOrd, Ord)]
 pub struct Port {
-    /// The host's port, from 1.
+    /// The host's port. 0 asks the server to choose one; a stored release never has 0.
     pub host: u16,
     /// The container's port, from 1.
     pub container: u16,
@@ -73,7 +76,8 @@ impl Port {
     /// Whether one host cannot have both.
     pub fn collides(&self, other: &Self) -> bool {
         let any = |ip: Option<IpAddr>| ip.is_none_or(|ip| ip.is_unspecified());
-        self.host == other.host
+        self.host != 0
+            && self.host == other.host
             && self.protocol == other.protocol
             && (any(self.host_ip) || any(other.host_ip) || self.host_ip == other.host_ip)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host_proto::desired::{VolumeKind, volume_kind};
+use host_proto::desired::{VolumeKind, VolumeOrigin, volume_kind};
 use serde::{Deserialize, Serialize};
 
 use super::{ContainerSpec, MountSource};
@@ -12,23 +12,68 @@ use super::{ContainerSpec, MountSource};
 pub const DEFAULT_NETWORK: &str = "default";
 
 /// A network of a project.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     /// Its name in the project.
     pub name: String,
     /// Whether nothing outside of it is reached from it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub internal: bool,
+    /// The name under which projects share it; `<project>_<name>` when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_name: Option<String>,
+    /// Whether the file expects it to exist already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
+    /// A fixed IPv4 subnet in CIDR notation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnet: Option<String>,
+    /// The gateway in the fixed subnet; its first address when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<std::net::Ipv4Addr>,
+    /// MTU of its bridge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
+    /// On a host only: the engine network that another project created under the shared name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<JoinedNetwork>,
+}
+
+/// An engine network that another project created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinedNetwork {
+    /// Its identifier.
+    pub id: host_proto::id::NetworkId,
+    /// Its name at the engine.
+    pub name: String,
+}
+
+impl NetworkSpec {
+    /// The name under which other projects join it.
+    pub fn global_name(&self, project: &str) -> String {
+        self.shared_name.clone().unwrap_or_else(|| format!("{project}_{}", self.name))
+    }
+
+    /// The fixed subnet, if there is one.
+    pub fn fixed_subnet(&self) -> Option<crate::hosting::Subnet> {
+        self.subnet.as_ref()?.parse().ok()
+    }
 }
 
 /// A volume of a project.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
     /// Its name in the project.
     pub name: String,
     /// Options of the engine's local driver; empty: a directory of the engine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
+    /// A volume driver other than `local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub driver: Option<String>,
+    /// Its exact name at the engine, and who creates it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_name: Option<(VolumeOrigin, String)>,
 }
 
 impl VolumeSpec {
@@ -89,7 +134,7 @@ impl ContainerSpec {
     /// The networks that it stands in.
     pub fn network_names(&self) -> Vec<&str> {
         let named: Vec<&str> = self.networks.iter().map(|it| it.network.as_str()).collect();
-        if named.is_empty() { vec![DEFAULT_NETWORK] } else { named }
+        if named.is_empty() && self.engine.network_mode().is_none() { vec![DEFAULT_NETWORK] } else { named }
     }
 
     /// The volumes that it mounts, each once.

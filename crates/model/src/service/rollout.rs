@@ -15,14 +15,16 @@ pub enum Scale {
     },
     /// One, and never two at once, not even while it is updated or its host is silent.
     Singleton,
+    /// One on every host that the placement matches.
+    Global,
 }
 
 impl Scale {
-    /// How many replicas.
+    /// How many replicas; per host for a global service.
     pub const fn count(self) -> u32 {
         match self {
             Self::Replicas { count } => count,
-            Self::Singleton => 1,
+            Self::Singleton | Self::Global => 1,
         }
     }
 }
@@ -136,4 +138,6 @@ pub enum Condition {
     Started,
     /// Its replicas are healthy.
     Healthy,
+    /// Its replicas have exited with 0.
+    Completed,
 }

@@ -1,0 +1,151 @@
+//! Container options that go to the Engine API unchanged, and which of them need host access.
+//! The server and the agent apply the same rule: a field that is not known to stay inside the container needs it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Fields of the create request that stay inside the container.
+const CONFINED_CONFIG: &[&str] =
+    &["Domainname", "ExposedPorts", "Healthcheck", "OpenStdin", "Tty", "Volumes"];
+/// Fields of `HostConfig` that stay inside the container, whatever their value.
+const CONFINED_HOST_CONFIG: &[&str] = &[
+    "BlkioDeviceReadBps",
+    "BlkioDeviceReadIOps",
+    "BlkioDeviceWriteBps",
+    "BlkioDeviceWriteIOps",
+    "BlkioWeight",
+    "BlkioWeightDevice",
+    "CpuCount",
+    "CpuPercent",
+    "CpuPeriod",
+    "CpuQuota",
+    "CpuShares",
+    "CpusetCpus",
+    "Dns",
+    "DnsOptions",
+    "DnsSearch",
+    "GroupAdd",
+    "Isolation",
+    "MemorySwap",
+    "MemorySwappiness",
+    "PidsLimit",
+    "StorageOpt",
+    "Tmpfs",
+];
+/// Fields of `HostConfig` whose value can be `service:NAME`.
+pub const NAMESPACE_MODES: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
+
+/// Fields of the Engine API's container create request, under the API's own names.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EngineOverrides {
+    /// Top-level fields, such as `Tty`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub config: BTreeMap<String, Value>,
+    /// Fields of `HostConfig`, such as `CpuShares`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_config: BTreeMap<String, Value>,
+    /// The image platform, such as `linux/amd64`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub platform: Option<String>,
+}
+
+impl EngineOverrides {
+    /// Whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// `host`, `none`, `service:NAME` or `container:NAME`. Such a container joins no project network.
+    pub fn network_mode(&self) -> Option<&str> {
+        self.host_config.get("NetworkMode")?.as_str()
+    }
+
+    /// The services whose namespaces the container joins.
+    pub fn joined_services(&self) -> impl Iterator<Item = &str> {
+        NAMESPACE_MODES
+            .iter()
+            .filter_map(|field| self.host_config.get(*field)?.as_str()?.strip_prefix("service:"))
+    }
+
+    /// The options that need host access, named as in a Compose file.
+    pub fn host_access(&self) -> Vec<String> {
+        let config = self.config.iter().filter(|(field, _)| !CONFINED_CONFIG.contains(&field.as_str()));
+        let host = self.host_config.iter().filter(|(field, value)| !is_confined(field, value));
+        config.chain(host).map(|(field, value)| describe(field, value)).collect()
+    }
+}
+
+fn is_confined(field: &str, value: &Value) -> bool {
+    match field {
+        "NetworkMode" => value.as_str().is_some_and(|mode| mode == "none" || mode.starts_with("service:")),
+        "PidMode" | "IpcMode" | "CgroupnsMode" => value.as_str().is_some_and(|mode| {
+            matches!(mode, "none" | "private" | "shareable") || mode.starts_with("service:")
+        }),
+        // Other drivers connect from the host's network or write to its sockets.
+        "LogConfig" => matches!(value["Type"].as_str(), Some("none" | "local" | "json-file" | "journald")),
+        "OomScoreAdj" => value.as_i64().is_some_and(|score| score >= 0),
+        "Runtime" => value == "runc",
+        // Container runtimes act on annotations in their own namespaces.
+        "Annotations" => value.as_object().is_some_and(|map| {
+            !map.keys().any(|key| {
+                ["org.systemd.", "org.criu.", "run.oci.", "io.", "cdi."].iter().any(|it| key.starts_with(it))
+            })
+        }),
+        _ => CONFINED_HOST_CONFIG.contains(&field),
+    }
+}
+
+fn describe(field: &str, value: &Value) -> String {
+    let key = match field {
+        "PidMode" => "pid",
+        "IpcMode" => "ipc",
+        "UTSMode" => "uts",
+        "CgroupnsMode" => "cgroup",
+        "DeviceRequests" => "gpus",
+        "LogConfig" => "logging.driver",
+        other => other,
+    };
+    let mut text = String::new();
+    for letter in key.chars() {
+        if letter.is_ascii_uppercase() && !text.is_empty() {
+            text.push('_');
+        }
+        text.push(letter.to_ascii_lowercase());
+    }
+    value.as_str().map_or_else(|| text.clone(), |value| format!("{text}: {value}"))
+}
+
+/// Whether a bind mount only shows the host's time zone, which needs no permission.
+pub fn is_time_zone(path: &str, read_only: bool) -> bool {
+    read_only && matches!(path, "/etc/localtime" | "/etc/timezone")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn needs(overrides: Value) -> Vec<String> {
+        serde_json::from_value::<EngineOverrides>(overrides).unwrap().host_access()
+    }
+
+    #[test]
+    fn confined_options_need_no_host_access() {
+        let host = json!({"CpuShares": 2, "NetworkMode": "service:vpn", "LogConfig": {"Type": "none"}});
+        assert_eq!(needs(json!({"config": {"Tty": true}, "host_config": host})), [""; 0]);
+    }
+
+    #[test]
+    fn unknown_and_unconfined_options_need_host_access() {
+        let host =
+            json!({"Binds": ["/:/x"], "NetworkMode": "private", "PidMode": "host", "Privileged": true});
+        assert_eq!(
+            needs(json!({"config": {"HostConfig": {}}, "host_config": host})),
+            ["host_config", "binds", "network_mode: private", "pid: host", "privileged"]
+        );
+    }
+}

@@ -1,0 +1,84 @@
+//! Relative bind mounts. A volume on the host mirrors the project directory, and each mount is a subpath of it,
+//! so services that mount overlapping paths share files as they do under Compose.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Mount, MountSource};
+
+/// The volume for paths that containers can write to. Like any volume, it lives on one host.
+pub const DATA_VOLUME: &str = "project.data";
+/// The volume for uploads that are only read. Every host that needs it has a copy.
+pub const UPLOAD_VOLUME: &str = "project.uploads";
+
+/// An uploaded file or directory: a tar archive in the blob store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Archive {
+    /// SHA-256 of its blobs, in order.
+    pub chunks: Vec<String>,
+    /// How many files and symbolic links it has; 0 for an empty directory.
+    pub files: u64,
+    /// Their total size.
+    pub size_bytes: u64,
+    /// Whether it is one text file. That is taken for configuration, which two replicas can share during an update.
+    pub text_file: bool,
+}
+
+impl Mount {
+    /// A bind mount of a path relative to the project directory.
+    pub fn relative(path: &str, target: String, read_only: bool) -> Self {
+        let source = MountSource::Volume { volume: DATA_VOLUME.to_owned(), no_copy: true };
+        Self { subpath: Some(subpath(path)), ..Self::new(target, source, read_only) }
+    }
+
+    /// The [`subpath`] of a relative bind mount; `None` for other mounts.
+    pub fn bind_subpath(&self) -> Option<&str> {
+        let MountSource::Volume { volume, .. } = &self.source else { return None };
+        self.subpath.as_deref().filter(|_| is_bind_volume(volume))
+    }
+}
+
+/// Whether a volume holds relative bind mounts.
+pub fn is_bind_volume(name: &str) -> bool {
+    name == DATA_VOLUME || name == UPLOAD_VOLUME
+}
+
+/// Where a relative path lies in the volume: `./a` at `project/a`, `../../a` at `parent2/a`.
+pub fn subpath(relative: &str) -> String {
+    let (mut levels, mut parts) = (0, Vec::new());
+    for part in relative.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => levels += usize::from(parts.pop().is_none()),
+            name => parts.push(name),
+        }
+    }
+    let root = if levels == 0 { "project".to_owned() } else { format!("parent{levels}") };
+    parts.insert(0, &root);
+    parts.join("/")
+}
+
+/// The normalized relative path of a [`subpath`].
+pub fn relative_path(subpath: &str) -> String {
+    let (root, rest) = subpath.split_at(subpath.find('/').unwrap_or(subpath.len()));
+    match root.strip_prefix("parent").and_then(|levels| levels.parse().ok()) {
+        Some(levels) => format!("{}{rest}", vec![".."; usize::min(levels, 4096)].join("/")),
+        None => format!(".{rest}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_a_path_share_a_subpath_inside_the_volume() {
+        for (written, inside, shown) in [
+            ("./", "project", "."),
+            ("./a//b/../c/", "project/a/c", "./a/c"),
+            ("a/../../../b", "parent2/b", "../../b"),
+            ("..", "parent1", ".."),
+        ] {
+            assert_eq!((subpath(written).as_str(), relative_path(inside).as_str()), (inside, shown));
+        }
+    }
+}
