@@ -90,6 +90,11 @@ def archive():
         images[f"lab/web:{version}"] = layers, _image(layers, Cmd=SERVE, Healthcheck=HEALTH, ExposedPorts={"80/tcp": {}})
     images["lab/web:sick"] = sick, _image(sick, Cmd=SERVE, Healthcheck=HEALTH, ExposedPorts={"80/tcp": {}})
     images["lab/web:exits"] = exits, _image(exits, Cmd=["/bin/start"])
+    return save(images)
+
+
+def save(images):
+    """The archive of {tag: (layers, configuration)}."""
     files, manifest = {}, []
     for tag, (layers, (name, text)) in images.items():
         paths = [hashlib.sha256(layer).hexdigest() + "/layer.tar" for layer in layers]

@@ -24,6 +24,7 @@ export function stateWords(service: Service): string {
     case 'degraded': return `is degraded, ${some} ready`;
     case 'failed': return service.wanted === 1 ? 'does not work: its replica is not ready' : `does not work: none of ${number(service.wanted)} replicas is ready`;
     case 'stranded': return `is stranded: ${service.waits_for ? oneLine(service.waits_for) : 'its hosts are offline'}`;
+    case 'completed': return 'has completed';
     case 'stopped': return 'is stopped, as it should be';
     default: return `is ${oneLine(service.state, 40)}`;
   }

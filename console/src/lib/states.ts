@@ -72,6 +72,7 @@ const REPLICA: Record<string, Mark> = {
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'works' },
   running: { word: 'running', shape: 'check', tone: 'ok', means: 'runs; it has no health check that could say more' },
   unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'runs, and its health check fails' },
+  completed: { word: 'completed', shape: 'check', tone: 'ok', means: 'exited with code 0' },
   stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'has ended or is taken away' },
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'ends again and again, or could not be made' },
   stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'its host is offline or has no engine that answers: nobody knows whether it works' },
@@ -84,6 +85,7 @@ const SERVICE: Record<string, Mark> = {
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'no replica works' },
   stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'its hosts are offline or have no engine that answers: nobody knows whether it works' },
   updating: { word: 'updating', shape: 'arrow', tone: 'info', means: 'a deployment changes it now' },
+  completed: { word: 'completed', shape: 'check', tone: 'ok', means: 'all replicas exited with code 0' },
   stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'should have no replica' },
 };
 

@@ -17,6 +17,7 @@ pub mod services;
 pub mod session;
 pub mod shown;
 pub mod tokens;
+pub mod uploads;
 pub mod users;
 pub mod views;
 

@@ -117,7 +117,7 @@ pub struct DeployedService {
     pub to: Option<u32>,
     /// `waiting`, `done`, `failed`.
     pub state: String,
-    /// Why it failed.
+    /// Why it failed, or a warning from its replicas when it is done.
     pub reason: Option<String>,
     /// What it waits for.
     pub waits_for: Option<String>,
@@ -182,7 +182,7 @@ pub struct Service {
     /// Its name.
     pub name: String,
     /// `healthy`, `running` (it has no health check), `degraded` (some replicas do not work), `failed` (none works),
-    /// `stranded` (of none its host can say), `updating`, `stopped`.
+    /// `stranded` (of none its host can say), `updating`, `completed` (exited with 0), `stopped`.
     pub state: String,
     /// The image.
     pub image: String,
@@ -222,7 +222,7 @@ pub struct Replica {
     pub service: String,
     /// Its number within the service.
     pub number: u32,
-    /// `starting`, `healthy`, `running` (it has no health check), `unhealthy`, `stopped`, `failed`, `stranded` (its host is
+    /// `starting`, `healthy`, `running` (it has no health check), `unhealthy`, `stopped`, `completed`, `failed`, `stranded` (its host is
     /// offline or has not connected since the server started, or no container engine answers there: the reason says which, all
     /// else is as it was last).
     pub state: String,

@@ -6,6 +6,7 @@ mod agents;
 mod api_tokens;
 mod assignments;
 mod audit;
+mod blobs;
 mod caller;
 mod client_address;
 pub(crate) mod config_json;

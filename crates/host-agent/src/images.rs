@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use host_drivers::docker::Engine;
 use host_drivers::facts;
 use host_proto::DesiredState;
-use host_proto::desired::{DesiredRun, Gc};
+use host_proto::desired::{DesiredRun, Gc, Image};
 use reconcile::Trouble;
 use reconcile::images::{Fullness, Used, garbage, pull_name};
 use serde::{Deserialize, Serialize};
@@ -61,8 +61,8 @@ impl Images {
     pub(crate) fn note(&self, state: &DesiredState, now_ms: u64) {
         let mut list = self.lock();
         let before = list.used.len();
-        for spec in state.replicas.iter().filter(|spec| spec.desired == DesiredRun::Running) {
-            let image = pull_name(&spec.image);
+        let running = state.replicas.iter().filter(|spec| spec.desired == DesiredRun::Running);
+        for (spec, image) in running.flat_map(|spec| names(&spec.image).map(|name| (spec, name))) {
             let same = |used: &&Used| used.image == image && used.release_id == spec.release_id;
             if !list.pulled.contains(&image) || list.used.iter().any(|used| same(&used)) {
                 continue;
@@ -159,7 +159,12 @@ impl Shelf for EngineShelf {
 
 /// The images of a state, whatever its replicas shall do.
 pub(crate) fn needed(state: &DesiredState) -> BTreeSet<String> {
-    state.replicas.iter().map(|spec| pull_name(&spec.image)).collect()
+    state.replicas.iter().flat_map(|spec| names(&spec.image)).collect()
+}
+
+/// An image is pulled by its tag until its release is pinned, and by its digest afterwards.
+fn names(image: &Image) -> [String; 2] {
+    [pull_name(image), pull_name(&Image { digest: None, ..image.clone() })]
 }
 
 #[cfg(test)]

@@ -95,6 +95,11 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<Left, L
             remove_folder(&folder)?;
         }
     }
+    // The permission was for this control plane, not for the next one.
+    let path = options.host_access_file();
+    if path.exists() {
+        std::fs::remove_file(&path).map_err(|source| LeaveError::File { path, source })?;
+    }
     let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
     cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;
     std::fs::remove_file(&options.identity)
@@ -144,6 +149,7 @@ async fn engine(options: &Options, host: &HostId) -> Result<Arc<Engine>, LeaveEr
         host: host.clone(),
         files: FilePlaces { files: options.files(), secrets: options.secrets() },
         allow_host_paths: Vec::new(),
+        host_access_file: None,
     });
     Ok(Arc::new(engine.await.map_err(failed("the container engine"))?))
 }

@@ -6,6 +6,7 @@
 //! [`units`], [`mod@status`] and [`mod@leave`].
 
 mod atomic;
+mod blobs;
 pub mod boot;
 pub mod cache;
 mod clock;

@@ -11,5 +11,10 @@ pub(crate) fn boot_id() -> String {
 
 /// What the machine is.
 pub(crate) fn facts(options: &Options, docker: Option<DockerFacts>) -> Facts {
-    host_drivers::facts::read(docker, &options.data_dir)
+    host_drivers::facts::read(engine_facts(options, docker), &options.data_dir)
+}
+
+/// The facts of the engine, with whether host access is permitted at this moment.
+pub(crate) fn engine_facts(options: &Options, docker: Option<DockerFacts>) -> Option<DockerFacts> {
+    docker.map(|facts| DockerFacts { host_access: Some(options.host_access_file().exists()), ..facts })
 }

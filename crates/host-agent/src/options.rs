@@ -85,6 +85,11 @@ impl Options {
         all.map(setting).into()
     }
 
+    /// The file whose existence permits host access.
+    pub fn host_access_file(&self) -> PathBuf {
+        self.identity.with_extension("host-access")
+    }
+
     /// The encrypted copy of the last desired state (STATE-3).
     pub fn cache(&self) -> PathBuf {
         self.data_dir.join("state.cache")

@@ -14,10 +14,13 @@ use tokio::time::{Instant, sleep_until};
 use crate::clock::wall;
 use crate::handles::{LinkHandle, Snapshot};
 use crate::hostlog::HostLog;
+use crate::machine::engine_facts;
 use crate::options::Options;
 
 /// Lines that come this closely go out together.
 const GATHER: Duration = Duration::from_millis(250);
+/// How soon a change of the host access permission is reported.
+const PERMISSION_EVERY: Duration = Duration::from_secs(1);
 /// Lines that are not urgent wait so long.
 const LINES_EVERY: Duration = Duration::from_secs(30);
 
@@ -53,8 +56,8 @@ impl Telemetry {
                 changed = self.online.changed() => {
                     if changed.is_err() { return }
                 }
-                Ok(()) = self.seen.changed() => {
-                    if self.seen.borrow_and_update().docker != engine {
+                Ok(Ok(())) | Err(_) = tokio::time::timeout(PERMISSION_EVERY, self.seen.changed()) => {
+                    if engine_facts(&self.options, self.seen.borrow_and_update().docker.clone()) != engine {
                         measure_at = Instant::now();
                     }
                 }
@@ -77,7 +80,8 @@ impl Telemetry {
 
     /// Says how things are; what it said of the engine.
     async fn measure(&self, measured: u64, connects: u64) -> Option<DockerFacts> {
-        let (options, seen) = (self.options.clone(), self.seen.borrow().clone());
+        let (options, mut seen) = (self.options.clone(), self.seen.borrow().clone());
+        seen.docker = engine_facts(&options, seen.docker);
         let engine = seen.docker.clone();
         let measuring = tokio::task::spawn_blocking(move || measure(&options, &seen, measured, connects));
         if let Ok(metrics) = measuring.await {

@@ -4,6 +4,7 @@
 mod apply;
 mod civil;
 mod connect;
+mod create;
 pub mod events;
 mod inspect;
 pub mod labels;
@@ -38,6 +39,14 @@ pub struct EngineOptions {
     pub files: FilePlaces,
     /// Paths of the host that a service may mount, with all below them; none when empty.
     pub allow_host_paths: Vec<PathBuf>,
+    /// The file whose existence permits host access; never permitted when absent.
+    pub host_access_file: Option<PathBuf>,
+}
+
+impl EngineOptions {
+    fn permits_host_access(&self) -> bool {
+        self.host_access_file.as_ref().is_some_and(|file| file.exists())
+    }
 }
 
 /// Where files for containers lie.

@@ -15,6 +15,8 @@ pub struct Hands {
     pub engine: Arc<Engine>,
     /// The files.
     pub files: Files,
+    /// The uploaded files in volumes.
+    pub uploads: crate::uploads::Uploads,
 }
 
 impl Hands {
@@ -27,6 +29,7 @@ impl Hands {
     ) -> Actual {
         let mut actual = observer.observe(desired.map(AsRef::as_ref), look).await;
         if let Some(desired) = desired {
+            actual.synced = self.uploads.observe(desired);
             let (files, desired) = (self.files.clone(), Arc::clone(desired));
             let seen = tokio::task::spawn_blocking(move || files.observe(&desired)).await;
             actual.files = seen.unwrap_or_else(|error| Seen::Unknown(error.to_string()));
@@ -41,6 +44,7 @@ impl Hands {
                 Action::WriteFile { .. } | Action::RemoveFile { .. } => {
                     self.file(action.clone(), desired).await?
                 }
+                Action::SyncUploads { volume } => self.uploads.sync(&self.engine, desired, volume).await?,
                 other => self.engine.apply(other, desired).await?,
             }
         }

@@ -41,7 +41,15 @@ pub fn targets(desired: &DesiredState, actual: &Actual) -> BTreeMap<ReplicaId, T
         let spec = desired.replicas.iter().find(|spec| spec.replica_id == container.replica_id);
         let Some(spec) = spec.filter(|spec| spec.spec_hash == container.spec_hash) else { continue };
         let ours = matches!(spec.health.check, HealthCheck::Http { .. } | HealthCheck::Tcp { .. });
-        let address = spec.networks.first().map(|at| at.ip);
+        let address = match spec.engine.network_mode().map(|mode| (mode, mode.strip_prefix("service:"))) {
+            Some(("host", _)) => Some(Ipv4Addr::LOCALHOST),
+            Some((_, Some(service))) => {
+                let owner =
+                    desired.replicas.iter().find(|it| Some(&it.replica_id) == spec.joins.get(service));
+                owner.and_then(|it| it.networks.first()).map(|at| at.ip)
+            }
+            _ => spec.networks.first().map(|at| at.ip),
+        };
         if let Some(ip) = address.filter(|_| ours && container.state == ContainerState::Running) {
             let started = container.details.as_ref().and_then(|details| details.started_at.clone());
             let run = (container.id.clone(), started);
@@ -160,7 +168,7 @@ async fn ask(target: &Target) -> bool {
         HealthCheck::Tcp { port } => TcpStream::connect((target.ip, *port)).await.is_ok(),
         HealthCheck::Http { path, port, expect } => {
             let at = SocketAddr::from((target.ip, *port));
-            status(at, path).await.is_some_and(|status| is_expected(status, expect))
+            status(at, path, &target.health).await.is_some_and(|status| is_expected(status, expect))
         }
         HealthCheck::None | HealthCheck::Disabled | HealthCheck::Exec { .. } | HealthCheck::Unknown => false,
     }
@@ -171,15 +179,22 @@ fn is_expected(status: u16, expect: &[u16]) -> bool {
 }
 
 /// The status that a server answers a plain request with. Only the first line is read: a page may be long.
-async fn status(at: SocketAddr, path: &str) -> Option<u16> {
+async fn status(at: SocketAddr, path: &str, health: &Health) -> Option<u16> {
     let clean = path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic());
     if !clean {
         return None;
     }
     let mut stream = TcpStream::connect(at).await.ok()?;
-    let request = format!(
-        "GET {path} HTTP/1.1\r\nHost: {at}\r\nUser-Agent: muster\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-    );
+    let host = at.to_string();
+    let defaults =
+        [("Host", host.as_str()), ("User-Agent", "muster"), ("Accept", "*/*"), ("Connection", "close")];
+    let defaults = defaults
+        .into_iter()
+        .filter(|(name, _)| !health.headers.keys().any(|it| it.eq_ignore_ascii_case(name)));
+    let headers = defaults.chain(health.headers.iter().map(|(name, value)| (name.as_str(), value.expose())));
+    let lines: Vec<String> =
+        headers.map(|(name, value)| format!("{name}: {value}").replace(['\r', '\n'], " ")).collect();
+    let request = format!("GET {path} HTTP/1.1\r\n{}\r\n\r\n", lines.join("\r\n"));
     stream.write_all(request.as_bytes()).await.ok()?;
     let mut head = Vec::new();
     let mut limited = stream.take(STATUS_LINE as u64);

@@ -12,3 +12,4 @@ pub mod health;
 pub mod metrics;
 pub mod netd;
 pub mod nft;
+pub mod uploads;

@@ -27,7 +27,7 @@ pub use replica::{
     Pull, ReplicaSpec, Resources, Restart, RestartPolicy, Security, Stop, Ulimit, UpdateOrder,
 };
 pub use section::{Section, SectionHashes};
-pub use volume::{Upload, VolumeKind, VolumeOrigin, is_anonymous_volume, volume_kind};
+pub use volume::{Upload, VolumeKind, VolumeOrigin, is_sha256, volume_kind};
 
 use crate::id::{FileId, ReplicaId, ServiceId, VolumeId};
 use crate::secret::Secret;

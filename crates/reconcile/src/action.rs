@@ -28,6 +28,11 @@ pub enum Action {
         /// The engine's name.
         name: String,
     },
+    /// Brings the uploaded files in a volume up to date. What containers wrote stays.
+    SyncUploads {
+        /// Which of the state.
+        volume: VolumeId,
+    },
     /// Deletes a volume and all that is in it. Only ever with a confirmation (R43).
     DeleteVolume {
         /// The engine's name.
@@ -117,6 +122,7 @@ impl fmt::Display for Action {
             Self::CreateContainer { name, .. } => write!(f, "create container {name}"),
             Self::RemoveNetwork { name } => write!(f, "remove {name}"),
             Self::DeleteVolume { name } => write!(f, "delete {name} and all that is in it"),
+            Self::SyncUploads { .. } => f.write_str("sync uploaded files"),
             Self::WriteFile { .. } => f.write_str("write"),
             Self::RemoveFile { .. } => f.write_str("remove"),
             Self::PullImage { .. } => f.write_str("pull"),

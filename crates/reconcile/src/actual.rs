@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::desired::HealthCheck;
-use host_proto::id::{FileId, HostId, ReleaseId, ReplicaId, ServiceId};
+use host_proto::id::{FileId, HostId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::message::TakenBlock;
-use host_proto::report::HealthState;
+use host_proto::report::{HealthState, ResolvedImage};
 
 /// What was seen, or why nothing was.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub struct Actual {
     pub images: BTreeSet<String>,
     /// Files in our directories.
     pub files: Seen<BTreeMap<FileId, FileSeen>>,
+    /// The last sync of each volume with uploads.
+    pub synced: BTreeMap<VolumeId, crate::uploads::Synced>,
 }
 
 impl Actual {
@@ -55,6 +57,7 @@ impl Actual {
             taken: Seen::Unknown(why.to_owned()),
             volumes: Seen::Unknown(why.to_owned()),
             images: BTreeSet::new(),
+            synced: BTreeMap::new(),
             files: Seen::Unknown(why.to_owned()),
         }
     }
@@ -67,6 +70,7 @@ impl Actual {
             taken: Seen::Known(Vec::new()),
             volumes: Seen::Known(Listed::default()),
             images: BTreeSet::new(),
+            synced: BTreeMap::new(),
             files: Seen::Known(BTreeMap::new()),
         }
     }
@@ -153,6 +157,8 @@ pub struct Container {
     pub files: BTreeSet<FileId>,
     /// What only a closer look shows; absent until there was one.
     pub details: Option<Details>,
+    /// Names of its anonymous volumes, by mount point.
+    pub anonymous_volumes: BTreeMap<String, String>,
 }
 
 impl Container {
@@ -212,4 +218,6 @@ pub struct Details {
     pub pid: Option<u32>,
     /// What it printed last when it failed, at most ten lines.
     pub last_log_lines: Vec<String>,
+    /// What its image reference resolved to.
+    pub resolved_image: Option<ResolvedImage>,
 }

@@ -21,6 +21,7 @@ pub mod plan;
 pub mod probe;
 pub mod report;
 pub mod run;
+pub mod uploads;
 pub mod volumes;
 
 pub use action::Action;

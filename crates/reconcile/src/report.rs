@@ -138,7 +138,17 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         last_error: failed.or(details.error),
         last_log_lines: details.last_log_lines,
         held_reason: held,
+        resolved_image: details.resolved_image,
+        anonymous_volumes: anonymous_volumes(container, spec),
+        warning: spec.and_then(|spec| crate::uploads::warning(sight.actual, spec)),
     }
+}
+
+/// An external volume can have a generated name too, and must never be taken for one of ours.
+fn anonymous_volumes(container: &Container, spec: Option<&ReplicaSpec>) -> BTreeMap<String, String> {
+    let mut volumes = container.anonymous_volumes.clone();
+    volumes.retain(|target, _| spec.is_some_and(|spec| spec.mounts.iter().all(|it| it.target != *target)));
+    volumes
 }
 
 fn state_of(
@@ -196,8 +206,12 @@ fn failure(sight: &Sight<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option
     let own = sight.memory.attempts(item).map(|attempts| attempts.error.clone());
     let image = || {
         let image = pull_name(&spec?.image);
-        let attempts = sight.memory.attempts(&Item::Image(image.clone()))?;
-        Some(format!("image {image}: {}", attempts.error))
+        let item = Item::Image(image.clone());
+        let error = match why(sight, &item) {
+            Some(Why::Refused(reason)) => reason,
+            _ => &sight.memory.attempts(&item)?.error,
+        };
+        Some(format!("image {image}: {error}"))
     };
     let refused = || match why(sight, item)? {
         Why::Refused(reason) => Some(reason.clone()),

@@ -2,7 +2,7 @@
 //! the right confirmation (R43).
 
 use host_proto::DesiredState;
-use host_proto::desired::{MountSource, ReplicaSpec, Volume, VolumeState};
+use host_proto::desired::{MountSource, ReplicaSpec, Volume, VolumeOrigin, VolumeState, is_sha256};
 use host_proto::message::LeftVolume;
 
 use crate::action::Action;
@@ -10,16 +10,38 @@ use crate::actual::{Actual, Seen};
 use crate::item::{Item, Phase};
 use crate::networks::{NameState, name_state, when_gone};
 use crate::plan::{Planner, Step, Why};
+use crate::uploads;
 
 /// Plans the volumes that are missing.
 pub(crate) fn make(planner: &mut Planner<'_>) {
     for volume in &planner.desired.volumes {
-        if volume.state == VolumeState::Delete {
+        if volume.state == VolumeState::Delete || volume.origin == Some(VolumeOrigin::Anonymous) {
             continue;
         }
         let (item, title) = named(volume);
+        let exists = |listed: &crate::Listed| {
+            listed.foreign.contains(&volume.name) || listed.holder(&volume.name).is_some()
+        };
+        // Whether an external volume exists is checked when a container needs it.
+        if volume.origin == Some(VolumeOrigin::External)
+            || (volume.origin.is_some() && planner.actual.volumes.known().is_some_and(exists))
+        {
+            continue;
+        }
         match name_state(&planner.actual.volumes, volume.id.as_str(), &volume.name) {
-            NameState::Ours => {}
+            NameState::Ours => {
+                if let Some(sync) =
+                    uploads::sync(planner.desired, volume, planner.actual.synced.get(&volume.id))
+                {
+                    planner.step(Step {
+                        item,
+                        title,
+                        phase: Phase::Volumes,
+                        needs: Vec::new(),
+                        actions: vec![sync],
+                    });
+                }
+            }
             NameState::Held(why) => planner.hold(item, title, why),
             NameState::Free => match forgotten(planner, volume) {
                 Some(other) => {
@@ -37,7 +59,10 @@ pub(crate) fn make(planner: &mut Planner<'_>) {
                         title,
                         phase: Phase::Volumes,
                         needs: Vec::new(),
-                        actions: vec![action],
+                        actions: [action]
+                            .into_iter()
+                            .chain(uploads::sync(planner.desired, volume, None))
+                            .collect(),
                     });
                 }
             },
@@ -102,8 +127,11 @@ pub(crate) fn delete(planner: &mut Planner<'_>) {
             return;
         }
     };
-    let there: Vec<(&Volume, &String)> =
-        doomed.filter_map(|volume| listed.ours.get(volume.id.as_str()).map(|name| (volume, name))).collect();
+    let name = |volume: &Volume| match volume.origin {
+        Some(VolumeOrigin::Anonymous) => listed.foreign.get(&volume.name).filter(|name| is_sha256(name)),
+        _ => listed.ours.get(volume.id.as_str()),
+    };
+    let there: Vec<(&Volume, &String)> = doomed.filter_map(|volume| Some((volume, name(volume)?))).collect();
     let count = u32::try_from(there.len()).unwrap_or(u32::MAX);
     let over = count > planner.allowed.removals.volumes;
     if over && planner.removal_lock().is_none() {

@@ -3,6 +3,7 @@
 //! one that is only routed somewhere is avoided while there is any other.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,6 +32,8 @@ pub struct Blocks {
     pub taken: Arc<[Taken]>,
     /// Those that its engine refused since it connected.
     pub refused: Vec<Subnet>,
+    /// Networks of other projects on it, by the name under which they can be joined.
+    pub shared: BTreeMap<String, Subnet>,
 }
 
 /// A block that is taken, and by what.
@@ -75,7 +78,14 @@ impl fmt::Display for Taken {
 impl Blocks {
     /// Nothing is in use.
     pub fn new(range: Subnet) -> Self {
-        Self { range, ours: Vec::new(), near: Vec::new(), taken: Arc::default(), refused: Vec::new() }
+        Self {
+            range,
+            ours: Vec::new(),
+            near: Vec::new(),
+            taken: Arc::default(),
+            refused: Vec::new(),
+            shared: BTreeMap::new(),
+        }
     }
 
     /// The block for another network; `None`: there is none left.
@@ -96,6 +106,16 @@ impl Blocks {
     fn in_the_way(&self, block: Subnet) -> Option<&Taken> {
         let overlapping = self.taken.iter().filter(|it| it.subnet.overlaps(block));
         overlapping.min_by_key(|it| (it.by, it.subnet.prefix))
+    }
+
+    /// What a fixed subnet would overlap with.
+    pub(crate) fn conflict(&self, subnet: Subnet) -> Option<String> {
+        // A wider route, such as a VPN's 10.0.0.0/8, leaves room for a more specific one.
+        let taken =
+            self.in_the_way(subnet).filter(|it| it.by != Taker::Route || it.subnet.prefix >= subnet.prefix);
+        let ours =
+            || self.ours.iter().find(|it| it.overlaps(subnet)).map(|it| format!("{it} of another network"));
+        taken.map(ToString::to_string).or_else(ours)
     }
 
     /// Why there is none left, after `has no block of addresses left`.
@@ -156,7 +176,8 @@ pub fn parted<'a>(world: &'a ProjectWorld, service: &ServiceId) -> Option<&'a st
 pub fn lost(world: &ProjectWorld, view: &HostView, place: &NetworkPlace) -> Option<String> {
     let mut users =
         world.replicas.iter().filter(|it| it.addresses.iter().any(|at| at.network_id == place.id));
-    if view.presence != Presence::Online || users.clone().any(|it| it.is_made()) {
+    let is_fixed = place.spec.subnet.is_some() || view.blocks.shared.values().any(|it| *it == place.subnet);
+    if is_fixed || view.presence != Presence::Online || users.clone().any(|it| it.is_made()) {
         return None;
     }
     let taken = view.blocks.in_the_way(place.subnet);

@@ -4,11 +4,13 @@
 mod names;
 mod replicas;
 mod routes;
+mod shared_networks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{
-    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume, VolumeState,
+    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Upload, Volume,
+    VolumeState,
 };
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
@@ -75,6 +77,7 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     for project in world.projects {
         add_project(world, project, &mut state, &mut removals);
     }
+    shared_networks::merge(world.projects, &mut state);
     state.removals = removals;
     // A host is told the credentials that its own images need, and no others.
     let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
@@ -133,17 +136,23 @@ fn content(world: &HostWorld<'_>, wanted: &replicas::FileUse) -> Option<File> {
 fn network(project: &ProjectWorld, place: &NetworkPlace) -> Network {
     Network {
         id: place.id.clone(),
-        name: format!("muster-{}-{}-{}", project.project.name, place.spec.name, tail(place.id.as_str())),
-        bridge: bridge(&place.id),
+        name: network_name(&project.project.name, place),
+        bridge: bridge(place.engine_id()),
         project_id: project.project.id.clone(),
         project: project.project.name.clone(),
         subnet: place.subnet.to_string(),
-        gateway: place.subnet.gateway(),
-        mtu: None,
+        gateway: place.gateway(),
+        mtu: place.spec.mtu,
         egress: if is_internal(project, place) { Egress::Deny } else { Egress::Allow },
         trusted_interface: None,
         internal_dns: true,
     }
+}
+
+/// The engine's name for a network of a project.
+pub fn network_name(project: &str, place: &NetworkPlace) -> String {
+    let own = || format!("muster-{project}-{}-{}", place.spec.name, tail(place.id.as_str()));
+    place.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
 }
 
 /// How many bytes a replica takes in a state.
@@ -167,13 +176,41 @@ pub fn closed_of(state: &DesiredState) -> Closed {
 fn volume(project: &ProjectWorld, place: &VolumePlace) -> Volume {
     Volume {
         id: place.id.clone(),
-        name: volume_name(&project.project.name, &place.spec.name, &place.id),
-        driver: "local".to_owned(),
+        name: match &place.spec.engine_name {
+            Some((_, name)) => name.clone(),
+            None => volume_name(&project.project.name, &place.spec.name, &place.id),
+        },
+        origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
+        uploads: uploads(project, place),
+        driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
         options: place.spec.options.clone(),
         state: if place.doomed { VolumeState::Delete } else { VolumeState::Present },
         delete_confirmation: place.doomed.then(|| place.id.to_string()),
         owner_service_id: None,
     }
+}
+
+/// The relative bind mounts in a volume. The newest replica decides the content of a path, so removing the replica of a
+/// failed update restores the previous files.
+fn uploads(project: &ProjectWorld, place: &VolumePlace) -> Vec<Upload> {
+    let here =
+        project.replicas.iter().filter(|it| it.host_id == place.host_id && it.phase != Phase::Removing);
+    let mut here: Vec<_> = here.collect();
+    here.sort_by_key(|it| (it.created_at, &it.id));
+    let mut uploads: Vec<Upload> = Vec::new();
+    for container in here.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
+        for mount in &container.mounts {
+            let inside = matches!(&mount.source, model::service::MountSource::Volume { volume, .. } if *volume == place.spec.name);
+            let Some(path) = mount.bind_subpath().filter(|_| inside) else { continue };
+            let earlier = uploads.iter().position(|it| it.path == path).map(|at| uploads.remove(at));
+            uploads.push(Upload {
+                path: path.to_owned(),
+                chunks: container.uploads.get(path).map(|it| it.chunks.clone()).unwrap_or_default(),
+                writable: !mount.read_only || earlier.is_some_and(|it| it.writable),
+            });
+        }
+    }
+    uploads
 }
 
 /// The engine's name for a volume of a project.

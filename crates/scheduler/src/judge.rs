@@ -14,6 +14,9 @@ pub const RESTARTS: u64 = 3;
 /// A new replica may take so long at least.
 pub const PATIENCE_MS: u64 = 60_000;
 
+/// A one-shot service may run this long unless it sets a deadline.
+pub const ONE_SHOT_MS: u64 = 3_600_000;
+
 /// What is known about a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -31,6 +34,9 @@ pub enum Verdict {
 /// How long a new replica of a release may take until it is ready.
 pub fn deadline_ms(release: &Release) -> u64 {
     release.spec.update.deadline_ms.unwrap_or_else(|| {
+        if release.spec.one_shot {
+            return ONE_SHOT_MS;
+        }
         let check = release.spec.container.health.as_ref().map_or(0, model::service::Health::patience_ms);
         // A pull comes first.
         check.saturating_add(30_000).max(PATIENCE_MS)
@@ -45,6 +51,11 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
     };
     let since = replica.reported_since.unwrap_or(replica.phase_since);
     match report.state {
+        ReplicaState::Exited if replica.is_completed(release) => Verdict::Ready,
+        // A job often shares its image, and so its health check, with a server.
+        ReplicaState::Running | ReplicaState::Starting | ReplicaState::Unhealthy if release.spec.one_shot => {
+            until(deadline, now, || "it did not complete in time; raise x-muster.deadline".to_owned())
+        }
         ReplicaState::Running => match report.health {
             HealthState::Healthy => Verdict::Ready,
             HealthState::None => {
@@ -132,6 +143,9 @@ fn ended(report: &ReplicaReport) -> String {
     };
     if report.restarts > 0 {
         text.push_str(&format!(" after {} restarts", report.restarts));
+        if report.exit_code == Some(0) {
+            text.push_str("; set restart: \"no\" if it is meant to run once");
+        }
     }
     text
 }

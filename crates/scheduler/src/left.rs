@@ -109,7 +109,9 @@ pub fn made_by<'a>(world: &'a ProjectWorld, release: &'a Release) -> impl Iterat
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
         let is_there = world.volumes.iter().any(|it| it.spec.name == *volume && !it.doomed);
         let kind = release.spec.shared.volume(volume).map(VolumeSpec::kind);
-        (!is_there && kind == Some(VolumeKind::Directory)).then_some(volume.as_str())
+        let per_host = volume == model::service::bind::UPLOAD_VOLUME
+            || release.spec.scale == model::service::Scale::Global;
+        (!is_there && !per_host && kind == Some(VolumeKind::Directory)).then_some(volume.as_str())
     })
 }
 

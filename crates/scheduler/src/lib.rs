@@ -6,12 +6,15 @@
 //! next in a project), [`address`] (who gets which address), [`blocks`] (what is in the way of a network), [`desired`] (what a host is told), [`hash`].
 
 pub mod address;
+pub mod anonymous;
 pub mod blocks;
 pub mod desired;
+pub mod global;
 pub mod hash;
 pub mod judge;
 pub mod left;
 pub mod place;
+mod requirements;
 pub mod size;
 pub mod spread;
 pub mod step;

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
 use model::hosting::{FileKind, HostMode, ProjectWorld, Release, Service};
-use model::service::{MountSource, VolumeSpec};
+use model::service::{MountSource, Scale, VolumeOrigin, bind};
 use model::{Attributes, Selector};
 
 use crate::blocks::place_of;
@@ -64,6 +63,22 @@ pub enum Refusal {
         /// What it has in all, in bytes.
         has: u64,
     },
+    /// The service needs host access, which the host does not permit.
+    NoHostAccess,
+    /// Its agent lacks a feature that the service needs.
+    AgentOutdated,
+    /// The service joins a namespace of one that runs elsewhere.
+    PeerElsewhere {
+        /// Which.
+        service: String,
+    },
+    /// A network cannot have the subnet or address that the service asks for.
+    Network {
+        /// Which.
+        network: String,
+        /// The cause and the fix.
+        why: String,
+    },
     /// No engine answers there.
     NoEngine,
     /// A network of the service has no addresses there, and there are none left.
@@ -99,6 +114,12 @@ impl fmt::Display for Refusal {
             Self::NoBlock { network, why } => {
                 write!(f, "has no block of addresses left for the network {network} {why}")
             }
+            Self::NoHostAccess => f.write_str(
+                "does not permit host access (run on that host: sudo muster agent host-access allow)",
+            ),
+            Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
+            Self::PeerElsewhere { service } => write!(f, "does not run {service}, whose namespace it joins"),
+            Self::Network { network, why } => write!(f, "cannot provide network {network}: {why}"),
             Self::NoEngine => f.write_str("has no container engine that answers"),
         }
     }
@@ -165,14 +186,23 @@ pub fn place(
         }
     }
     // Any host may have what a volume begins with.
-    let anywhere = left::made_by(world, release).next().is_some();
+    let anywhere = left::made_by(world, release).next().is_some()
+        || release.spec.scale == Scale::Global
+        || hosts.iter().all(|view| missing_networks(world, release, view) > 0);
     let at_home = world.hosts();
     let here = spread::counted(world, service, release, hosts, coming);
     let chosen = can.into_iter().min_by_key(|view| {
         let same =
             world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.stays()).count();
         let away = !at_home.contains(&view.host.id);
-        (here.as_ref().map(|it| it.rank(view)), away, same, view.replicas, view.host.id.clone())
+        (
+            here.as_ref().map(|it| it.rank(view)),
+            missing_networks(world, release, view),
+            away,
+            same,
+            view.replicas,
+            view.host.id.clone(),
+        )
     });
     Placed {
         // What is spread goes to hosts that the project is not on yet.
@@ -182,6 +212,29 @@ pub fn place(
         refusals,
         nowhere: None,
     }
+}
+
+/// How many external networks of a release a host does not have.
+fn missing_networks(world: &ProjectWorld, release: &Release, view: &HostView) -> usize {
+    let external = release.spec.shared.networks.iter().filter(|it| it.external);
+    external
+        .filter(|it| {
+            !view.blocks.shared.contains_key(&it.global_name(&world.project.name))
+                && place_of(world, view, &it.name).is_none()
+        })
+        .count()
+}
+
+/// Whether the host name and the selector of a release allow a host.
+pub fn matches_placement(release: &Release, view: &HostView) -> bool {
+    let placement = &release.spec.placement;
+    placement.host.as_ref().is_none_or(|name| *name == view.host.name)
+        && placement.selector.as_ref().is_none_or(|text| selects(text, view))
+}
+
+/// Whether a host can take a replica of a release now.
+pub(crate) fn eligible(world: &ProjectWorld, service: &Service, release: &Release, view: &HostView) -> bool {
+    place(world, service, release, std::slice::from_ref(view), &[]).host.is_some()
 }
 
 /// What a release names and does not say what it is, so that none of its replicas can be made: one that is made without
@@ -232,7 +285,8 @@ fn refusal(
     if let Some(asked) = placement.reserve.memory_bytes.filter(|asked| *asked > host.facts.memory_bytes) {
         return Some(Refusal::Memory { asked, has: host.facts.memory_bytes });
     }
-    mounts(world, release, view, others)
+    crate::requirements::unmet(world, release, view)
+        .or_else(|| mounts(world, release, view, others))
         .or_else(|| ports(world, service, release, view))
         .or_else(|| networks(world, release, view))
 }
@@ -258,37 +312,26 @@ fn mounts(
     view: &HostView,
     (hosts, lying): Others<'_>,
 ) -> Option<Refusal> {
-    for mount in &release.spec.container.mounts {
-        match &mount.source {
-            MountSource::Volume { volume, .. } => {
-                let place = world.volumes.iter().find(|it| it.spec.name == *volume && !it.doomed);
-                // A volume can be a path of the host by another name.
-                let spec = place.map(|it| &it.spec).or_else(|| release.spec.shared.volume(volume));
-                match spec.map(VolumeSpec::kind) {
-                    Some(VolumeKind::HostPath(path)) if !allows(&view.host.allowed_paths, path) => {
-                        return Some(Refusal::PathNotAllowed { path: path.to_owned() });
-                    }
-                    // Compose files with such a volume are refused; one that was stored before that is not mounted either.
-                    Some(VolumeKind::Refused(_)) => {
-                        return Some(Refusal::PathNotAllowed { path: format!("volume {volume}") });
-                    }
-                    _ => {}
-                }
-                let lies_on =
-                    place.map(|place| &place.host_id).or_else(|| lying.get(volume.as_str()).copied());
-                if let Some(id) = lies_on.filter(|id| **id != view.host.id) {
-                    let name = hosts.iter().find(|other| other.host.id == *id);
-                    let host = name.map_or_else(|| id.to_string(), |it| it.host.name.clone());
-                    return Some(Refusal::VolumeElsewhere { volume: volume.clone(), host });
-                }
-            }
-            MountSource::HostPath { path, .. } if !allows(&view.host.allowed_paths, path) => {
-                return Some(Refusal::PathNotAllowed { path: path.clone() });
-            }
-            MountSource::HostPath { .. }
-            | MountSource::Tmpfs { .. }
-            | MountSource::Secret { .. }
-            | MountSource::Config { .. } => {}
+    for volume in release.spec.volumes() {
+        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.doomed);
+        let here = places().find(|it| it.host_id == view.host.id);
+        // An existing volume keeps its options, whatever the release says.
+        if let Some(host_proto::desired::VolumeKind::HostPath(path)) = here.map(|it| it.spec.kind())
+            && !release.spec.host_access
+            && !allows(&view.host.allowed_paths, path)
+        {
+            return Some(Refusal::PathNotAllowed { path: path.to_owned() });
+        }
+        let external = places().any(|it| matches!(it.spec.engine_name, Some((VolumeOrigin::External, _))));
+        let per_host = volume == bind::UPLOAD_VOLUME
+            || release.spec.scale == Scale::Global
+            || (external && release.spec.placement.host.is_some());
+        let lies_on =
+            here.or_else(|| places().next()).map(|it| &it.host_id).or_else(|| lying.get(volume).copied());
+        if let Some(id) = lies_on.filter(|id| **id != view.host.id && !per_host) {
+            let name = hosts.iter().find(|other| other.host.id == *id);
+            let host = name.map_or_else(|| id.to_string(), |it| it.host.name.clone());
+            return Some(Refusal::VolumeElsewhere { volume: volume.to_owned(), host });
         }
     }
     None

@@ -13,10 +13,12 @@ use model::UnixMillis;
 use model::hosting::{
     DeploymentState, ItemOutcome, NetworkPlace, Phase, ProjectWorld, Release, Replica, Service, Wanted,
 };
-use model::service::Order;
+use model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 
+use crate::anonymous;
 use crate::blocks::{can_move, lost};
-use crate::place::{Placed, place};
+use crate::global::{Slots, slots};
+use crate::place::{Placed, matches_placement, place};
 use crate::world::{HostView, Presence, gone};
 
 /// Names and ports lead elsewhere for so long before a replica is stopped: the time that an answer of DNS may be kept.
@@ -55,6 +57,22 @@ pub enum Change {
         replica_id: ReplicaId,
         /// Whose it is from now on.
         release_id: ReleaseId,
+    },
+    /// A release is pinned to the image that its first replica runs.
+    PinImage {
+        /// Which.
+        release_id: ReleaseId,
+        /// The key in its `image_pins`.
+        scope: String,
+        /// The digest or image id.
+        digest: String,
+    },
+    /// An anonymous volume is recorded.
+    RecordVolume {
+        /// Where it is.
+        host_id: HostId,
+        /// Its names.
+        spec: VolumeSpec,
     },
     /// A replica is gone.
     Forget(ReplicaId),
@@ -119,11 +137,43 @@ pub fn step(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Step {
     let mut step = Step::default();
     let mut failed = settle::failures(world, hosts, now);
     for service in &world.services {
-        let look = Look { world, hosts, now, service, wanted: world.wanted(service) };
+        let wanted = world.wanted(service);
+        let slots = wanted.release.map(|it| slots(world, service, it, hosts)).unwrap_or_default();
+        if wanted.release.is_some_and(|it| it.spec.scale == Scale::Global) {
+            // Any host that joins or changes may need a replica.
+            (step.looks_further, step.unplaced) = (true, true);
+        }
+        let look = Look { world, hosts, now, service, wanted, slots };
         look.advance(&mut step, &mut failed);
     }
     settle::deployment(world, hosts, &failed, now, &mut step);
+    step.changes.splice(0..0, observations(world));
     step
+}
+
+/// What replicas report that must outlive them: their exact image and their anonymous volumes.
+fn observations(world: &ProjectWorld) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for service in &world.services {
+        for replica in world.replicas_of(&service.id) {
+            let host = &replica.host_id;
+            let volumes = anonymous::unrecorded(world, service, replica).into_iter();
+            let volumes = volumes.map(|spec| Change::RecordVolume { host_id: host.clone(), spec });
+            let unpinned = world.release_of(replica).is_some_and(|it| it.spec.image_digest(host).is_none());
+            let image = replica.report.as_ref().and_then(|it| it.resolved_image.as_ref());
+            let pin = image.filter(|_| unpinned).map(|image| Change::PinImage {
+                release_id: replica.release_id.clone(),
+                scope: if image.local { host.to_string() } else { ANY_HOST.to_owned() },
+                digest: image.digest.clone(),
+            });
+            for change in volumes.chain(pin) {
+                if !changes.contains(&change) {
+                    changes.push(change);
+                }
+            }
+        }
+    }
+    changes
 }
 
 /// Why services of the deployment cannot get where they should.
@@ -136,6 +186,7 @@ struct Look<'a> {
     now: UnixMillis,
     service: &'a Service,
     wanted: Wanted<'a>,
+    slots: Slots,
 }
 
 impl Look<'_> {
@@ -146,7 +197,27 @@ impl Look<'_> {
         is.is_some() && is == wanted
     }
 
+    /// Whether the number of a replica is one that the service should have.
+    fn has_slot(&self, replica: &Replica) -> bool {
+        self.slots.contains_key(&replica.number)
+    }
+
+    /// The hosts that a replica number may go to. It stays with its anonymous volumes unless the placement excludes their host.
+    fn candidates(&self, number: u32, release: &Release) -> &[HostView] {
+        let fixed = self
+            .slots
+            .get(&number)
+            .and_then(Option::as_ref)
+            .or_else(|| anonymous::home(self.world, self.service, number));
+        let view =
+            self.hosts.iter().find(|view| Some(&view.host.id) == fixed && matches_placement(release, view));
+        view.map_or(self.hosts, std::slice::from_ref)
+    }
+
     fn order(&self) -> Order {
+        if anonymous::in_use(self.world, self.service) {
+            return Order::StopFirst;
+        }
         self.wanted.release.map_or(Order::StopFirst, |release| release.spec.update.order)
     }
 
@@ -200,7 +271,7 @@ impl Look<'_> {
             _ => None,
         };
         let coming: Vec<HostId> = step.changes.iter().filter_map(coming).collect();
-        let placed = place(self.world, self.service, release, self.hosts, &coming);
+        let placed = place(self.world, self.service, release, self.candidates(number, release), &coming);
         step.looks_further |= !placed.at_home;
         step.unplaced |= placed.host.is_none();
         match placed.host {

@@ -14,7 +14,8 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     if was != is {
         lines.push(format!("replicas {was} → {is}"));
     } else if before.scale != after.scale {
-        lines.push("singleton".to_owned());
+        let global = [before.scale, after.scale].contains(&model::service::Scale::Global);
+        lines.push(if global { "deploy mode" } else { "singleton" }.to_owned());
     }
     sets("port", before.ports.iter().map(port), after.ports.iter().map(port), &mut lines);
     if before.placement != after.placement {
@@ -59,12 +60,18 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
         lines.push(format!("image {} → {}", before.image.short(), after.image.short()));
     }
     environment(before, after, lines);
+    let changed =
+        after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));
+    lines
+        .extend(changed.map(|(path, _)| format!("content of {}", model::service::bind::relative_path(path))));
     let parts = [
         ("command", before.command != after.command || before.entrypoint != after.entrypoint),
         ("health check", before.health != after.health),
         ("mounts", before.mounts != after.mounts),
         ("networks", before.networks != after.networks),
         ("limits", before.resources != after.resources || before.ulimits != after.ulimits),
+        ("container options", before.engine != after.engine),
+        ("pull policy", before.pull != after.pull),
         ("labels", before.labels != after.labels),
         ("restart policy", before.restart != after.restart),
         ("stop", before.stop != after.stop),

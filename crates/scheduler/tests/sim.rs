@@ -28,6 +28,27 @@ fn a_first_deployment_starts_services_in_the_order_in_which_they_depend_on_each_
 }
 
 #[test]
+fn dependants_wait_for_a_one_shot_service_and_stay_when_it_fails() {
+    let mut sim = Sim::new();
+    sim.fate("job:1", Fate::Job(0));
+    sim.fate("job:2", Fate::Job(3));
+    let project =
+        |job, web| [("job", spec(job).one_shot()), ("web", spec(web).after("job", Condition::Completed))];
+    let began = sim.now();
+    sim.deploy(&project("job:1", "web:1"));
+    sim.run_until(|sim| sim.count("web") > 0);
+    assert!(sim.now() - began >= 90_000, "web started before the job completed");
+    sim.finish();
+    assert_eq!(sim.state(), DeploymentState::Done);
+
+    let before = (sim.ids("job"), sim.ids("web"));
+    sim.deploy(&project("job:2", "web:2"));
+    sim.finish();
+    assert_eq!(sim.reason(), "job: it ended with exit code 3");
+    assert_eq!((sim.ids("job"), sim.ids("web")), before);
+}
+
+#[test]
 fn an_update_replaces_one_replica_at_a_time_and_there_are_never_fewer_than_before() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1").times(3).checked())]);

@@ -14,6 +14,7 @@ pub mod api_tokens;
 pub mod assignments;
 pub mod audit;
 mod backup;
+mod blobs;
 pub mod configs;
 mod copy;
 pub mod credentials;

@@ -193,6 +193,19 @@ impl Store {
         answer.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.of(self.path()))
     }
 
+    /// Like [`Store::read`], with every statement seeing the same committed state.
+    pub(crate) async fn read_snapshot<T, F>(&self, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
+    {
+        self.read(move |reader| {
+            let _snapshot = reader.conn.unchecked_transaction()?;
+            body(reader)
+        })
+        .await
+    }
+
     pub(crate) fn busy_timeout(&self) -> Duration {
         self.inner.busy_timeout
     }
@@ -300,4 +313,26 @@ fn server_epoch(conn: &Connection, purpose: Purpose, now: UnixMillis) -> Result<
         }
     };
     Ok(u64::try_from(epoch.unwrap_or(0)).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_snapshot_does_not_see_a_commit_between_its_statements() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("muster.db");
+        let store = Store::open(OpenOptions::administer(path.clone(), "test"), UnixMillis(0)).unwrap();
+        let count = |reader: &Reader| {
+            Ok(reader.conn.query_row("SELECT count(*) FROM content_blob", [], |row| row.get::<_, i64>(0))?)
+        };
+        let counts = store.read_snapshot(move |reader| {
+            let before = count(reader)?;
+            Connection::open(path)?.execute("INSERT INTO content_blob VALUES ('a', 'k', 0, x'00')", [])?;
+            Ok((before, count(reader)?))
+        });
+        assert_eq!(counts.await.unwrap(), (0, 0));
+        assert_eq!(store.read(count).await.unwrap(), 1);
+    }
 }

@@ -12,6 +12,7 @@ use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
     Rollback, Scale, SecretList, Service, ServiceList, SetRegistry, SetSecret,
 };
+use crate::uploads::{BlobList, DeployRequest};
 
 /// The server says that it lives every 15 seconds; a stream that is silent for longer than three of these is dead.
 const SILENCE: Duration = Duration::from_secs(50);
@@ -164,6 +165,28 @@ impl Client {
     /// `POST /projects/{project}/deployments`. `None`: everything is as it should be already.
     pub async fn deploy(&self, project: &str, deploy: &Deploy) -> Begun {
         self.begun((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
+    }
+
+    /// [`Client::plan`] with uploads and host access.
+    pub async fn plan_request(&self, project: &str, request: &DeployRequest) -> Result<Plan, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
+    }
+
+    /// [`Client::deploy`] with uploads and host access.
+    pub async fn deploy_request(&self, project: &str, request: &DeployRequest) -> Begun {
+        self.begun((Method::POST, &(project_path(project) + "/deployments")), Some(request)).await
+    }
+
+    /// `POST /blobs/missing`.
+    pub async fn missing_blobs(&self, blobs: &BlobList) -> Result<BlobList, ClientError> {
+        self.send(Method::POST, "/blobs/missing", Some(blobs)).await
+    }
+
+    /// `PUT /blobs/{sha256}`.
+    pub async fn put_blob(&self, sha256: &str, content: Vec<u8>) -> Result<(), ClientError> {
+        let path = format!("/blobs/{}", path_part(sha256));
+        let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
+        self.answer(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
     }
 
     /// `DELETE /projects/{project}`. `None`: nothing had to stop.

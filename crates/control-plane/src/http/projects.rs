@@ -1,15 +1,16 @@
 //! /api/v1/projects and /api/v1/deployments: what is deployed, and how that goes.
 
 use api::services::{
-    Deploy, DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson,
-    ProjectList, Volume,
+    DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson, ProjectList,
+    Volume,
 };
+use api::uploads::DeployRequest;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::Role;
-use model::hosting::{Deployment, DeploymentId, DeploymentState, ItemOutcome, Phase, ProjectWorld, Replica};
+use model::hosting::{Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectWorld, Replica};
 
 use super::caller::Caller;
 use super::context::Context;
@@ -49,13 +50,13 @@ pub(super) async fn show(
 
 /// Works out what a deployment would do. Nothing changes.
 #[utoipa::path(post, path = "/projects/{project}/plan", operation_id = "plan_deployment", tag = "services",
-    request_body = Deploy, params(("project" = String, Path, description = "The project's name.")),
+    request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
     responses((status = OK, description = "What would happen.", body = Plan)))]
 pub(super) async fn plan(
     State(context): State<Context>,
     _: Caller,
     PathPart(name): PathPart,
-    HugeBody(body): HugeBody<Deploy>,
+    HugeBody(body): HugeBody<DeployRequest>,
 ) -> Result<Json<Plan>, ApiError> {
     let name = project_name(&name)?;
     let wish = Wish::read(&name, body)?;
@@ -75,14 +76,14 @@ pub(super) async fn plan(
 
 /// Deploys a project. For operators.
 #[utoipa::path(post, path = "/projects/{project}/deployments", operation_id = "deploy", tag = "services",
-    request_body = Deploy, params(("project" = String, Path, description = "The project's name.")),
+    request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
     responses((status = CREATED, description = "It has begun.", body = DeploymentJson),
         (status = NO_CONTENT, description = "Everything is as it should be already.")))]
 pub(super) async fn deploy(
     State(context): State<Context>,
     caller: Caller,
     PathPart(name): PathPart,
-    HugeBody(body): HugeBody<Deploy>,
+    HugeBody(body): HugeBody<DeployRequest>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
@@ -244,7 +245,7 @@ async fn told(
     let volumes = world.volumes.iter().map(|it| Volume {
         name: it.spec.name.clone(),
         host: service_json::host_name(hosts, &it.host_id),
-        used: used(&it.spec.name),
+        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&world, &it.spec),
     });
     let deployment = match &world.deployment {
         Some(deployment) => Some(deployment_json(context, deployment, &world).await?),
@@ -282,12 +283,15 @@ async fn deployment_json(
             hash.is_some() && hash == target.map(|release| &release.container_hash)
         });
         let working = |all: &[&Replica]| {
-            let working = all.iter().filter(|it| it.phase == Phase::Serving && it.is_ready());
+            let live = &context.services.live;
+            let is_known =
+                |host| live.presence(host) == scheduler::Presence::Online && !live.is_without_engine(host);
+            let working = all.iter().filter(|it| world.is_working(it) && is_known(&it.host_id));
             u32::try_from(working.count()).unwrap_or(u32::MAX)
         };
         let (state, reason) = match &item.outcome {
             ItemOutcome::Waiting => ("waiting", None),
-            ItemOutcome::Done => ("done", None),
+            ItemOutcome::Done => ("done", new.iter().find_map(|it| it.report.as_ref()?.warning.clone())),
             ItemOutcome::Failed(why) => ("failed", Some(why.clone())),
         };
         let waits =
@@ -308,7 +312,7 @@ async fn deployment_json(
             waits_for: waits,
             ready: working(&new),
             old_ready: working(&old),
-            wanted: target.map_or(0, |release| release.spec.scale.count()),
+            wanted: target.map_or(0, |release| world.replica_count(release)),
         });
     }
     Ok(DeploymentJson {

@@ -15,6 +15,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::blobs;
 use super::context::Context;
 use super::problem::ApiError;
 use super::request::MAX_BODY;
@@ -89,6 +90,8 @@ fn hosting() -> OpenApiRouter<Context> {
         .routes(routes!(hosts::log))
         .routes(routes!(hosts::tokens, hosts::create_token))
         .routes(routes!(hosts::revoke_token))
+        .routes(routes!(blobs::missing))
+        .routes(routes!(blobs::put))
         .routes(routes!(projects::list))
         .routes(routes!(projects::show, projects::remove))
         .routes(routes!(projects::plan))
@@ -113,6 +116,7 @@ fn host_door() -> Router<Context> {
     Router::new()
         .route(host_proto::join::JOIN_PATH, post(host_door::join))
         .route(host_proto::join::CONNECT_PATH, get(host_door::connect))
+        .route(&format!("{}/{{sha256}}", host_proto::join::BLOBS_PATH), get(blobs::download))
         .route(INSTALL_PATH, get(host_door::script))
         .route("/api/agent/v1/binary/{arch}", get(host_door::binary))
 }

@@ -67,7 +67,9 @@ pub(super) fn service(
     let shown = current.or(wanted.release);
     let replicas: Vec<ReplicaJson> =
         world.replicas_of(&service.id).map(|it| replica(world, service, it, hosts)).collect();
-    let works = |it: &&ReplicaJson| matches!(&*it.state, "healthy" | "running") && it.phase == "serving";
+    let works = |it: &&ReplicaJson| {
+        matches!(&*it.state, "healthy" | "running" | "completed") && it.phase == "serving"
+    };
     let ready = u32::try_from(replicas.iter().filter(works).count()).unwrap_or(u32::MAX);
     let in_deployment =
         world.deployment.as_ref().is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
@@ -96,7 +98,9 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
     let host = hosts.get(&replica.host_id);
     let blindness = host.map_or_else(|| Some("its host is gone".to_owned()), HostSeen::blindness);
     let is_known = blindness.is_none();
-    let said = report.and_then(|it| it.last_error.clone().or_else(|| it.held_reason.clone()));
+    let said = report.and_then(|it| {
+        it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())
+    });
     ReplicaJson {
         id: replica.id.to_string(),
         name: scheduler::desired::container_name(
@@ -108,7 +112,7 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
         project: world.project.name.clone(),
         service: service.name.clone(),
         number: replica.number,
-        state: state(replica, is_known).to_owned(),
+        state: if world.is_completed(replica) { "completed" } else { state(replica, is_known) }.to_owned(),
         phase: replica.phase.as_str().to_owned(),
         host: host_name(hosts, &replica.host_id),
         host_online: host.is_some_and(|host| host.presence == Presence::Online),
@@ -127,6 +131,7 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
 fn service_state(wanted: u32, ready: u32, replicas: &[&str]) -> &'static str {
     match (wanted, ready) {
         (0, _) => "stopped",
+        (wanted, ready) if ready >= wanted && replicas.iter().all(|it| *it == "completed") => "completed",
         // Without a check nobody knows more than that its processes run.
         (wanted, ready) if ready >= wanted => match replicas.contains(&"running") {
             true => "running",

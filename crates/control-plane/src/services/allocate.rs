@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use host_proto::id::{NetworkId, ReplicaId, VolumeId};
 use model::UnixMillis;
 use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
-use model::service::NetworkSpec;
+use model::service::{JoinedNetwork, NetworkSpec};
 use scheduler::address::free_ip;
 use scheduler::blocks::{known_place, lost};
 use scheduler::left::{Left, left};
@@ -52,8 +52,13 @@ impl Services {
                         tracing::error!(host = %host_id, "no replica is made: {lacks}");
                         continue;
                     }
-                    self.volumes(world, release, (host, hosts), &mut given, now)?;
-                    let addresses = self.addresses(world, release, host, &mut given).await?;
+                    self.volumes(world, release, host, &mut given, now)?;
+                    // In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+                    let previous = world
+                        .replicas_of(&service_id)
+                        .filter(|it| it.number == number && phase == model::hosting::Phase::Preparing);
+                    let previous: Vec<Address> = previous.flat_map(|it| it.addresses.clone()).collect();
+                    let addresses = self.addresses(world, release, host, &previous, &mut given).await?;
                     let Some(addresses) = addresses else {
                         tracing::error!(host = %host_id, "no addresses are left for another network or replica");
                         continue;
@@ -74,6 +79,12 @@ impl Services {
                 }
                 Change::Phase { replica_id, phase } => ProjectWrite::Phase(replica_id, phase),
                 Change::Adopt { replica_id, release_id } => ProjectWrite::Adopt(replica_id, release_id),
+                Change::PinImage { release_id, scope, digest } => {
+                    ProjectWrite::PinImage(release_id, scope, digest)
+                }
+                Change::RecordVolume { host_id, spec } => {
+                    ProjectWrite::Volume(volume_place(world, host_id, spec, now)?)
+                }
                 Change::Forget(id) => ProjectWrite::Forget(id),
                 Change::Leave { network_id, .. } => {
                     let Some(place) = world.networks.iter().find(|it| it.id == network_id) else { continue };
@@ -100,7 +111,7 @@ impl Services {
         &self,
         world: &ProjectWorld,
         release: &Release,
-        (view, hosts): (&HostView, &[HostView]),
+        view: &HostView,
         given: &mut Given,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
@@ -110,21 +121,11 @@ impl Services {
             if given.volumes.iter().any(is_it) {
                 continue;
             }
-            let id = match left(world, &spec.name, hosts) {
-                Left::There(there, it) if there.host.id == *host => {
-                    tracing::warn!(%host, "{} takes over the volume {}", world.project.name, it.name);
-                    it.volume_id.clone()
-                }
-                _ => VolumeId::generate(unsigned(now), random()?),
-            };
-            let place = VolumePlace {
-                id,
-                project_id: world.project.id.clone(),
-                host_id: host.clone(),
-                spec: spec.clone(),
-                doomed: false,
-                created_at: now,
-            };
+            let mut place = volume_place(world, host.clone(), spec.clone(), now)?;
+            if let Left::There(_, it) = left(world, &spec.name, std::slice::from_ref(view)) {
+                tracing::warn!(%host, "{} takes over the volume {}", world.project.name, it.name);
+                (place.id, place.spec.engine_name) = (it.volume_id.clone(), None);
+            }
             given.volumes.push(place.clone());
             given.writes.push(ProjectWrite::Volume(place));
         }
@@ -137,15 +138,31 @@ impl Services {
         world: &ProjectWorld,
         release: &Release,
         view: &HostView,
+        previous: &[Address],
         given: &mut Given,
     ) -> Result<Option<Vec<Address>>, StoreError> {
         let mut addresses = Vec::new();
+        let is_shared = |spec: &NetworkSpec| {
+            let own = known_place(world, &view.host.id, &spec.name).map(|it| it.subnet);
+            let name = spec.global_name(&world.project.name);
+            view.blocks.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
+        };
+        let neighbours = match release.spec.shared.networks.iter().any(is_shared) {
+            true => self.store.projects_on(view.host.id.clone()).await?,
+            false => Vec::new(),
+        };
         for spec in &release.spec.shared.networks {
-            let Some(place) = self.network(world, spec, view, given)? else { return Ok(None) };
+            let Some(place) = Self::network(world, spec, view, &neighbours, given)? else { return Ok(None) };
+            let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
+            let kept = previous.iter().find(|it| it.network_id == place.id).map(|it| it.ip);
+            if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(kept) {
+                addresses.push(Address { network_id: place.id, ip });
+                continue;
+            }
             let now = given.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
             let mut used: BTreeSet<Ipv4Addr> = now.iter().copied().collect();
-            let theirs = world.replicas.iter().flat_map(|it| &it.addresses);
-            used.extend(theirs.filter(|it| it.network_id == place.id).map(|it| it.ip));
+            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, view)));
+            used.insert(place.gateway());
             let after = match now.last() {
                 Some(ip) => Some(*ip),
                 None => self.store.last_address(place.id.clone()).await?,
@@ -159,10 +176,10 @@ impl Services {
 
     /// The place of a network on a host: the one that is there, whatever is said of it now, if nothing else has its addresses.
     fn network(
-        &self,
         world: &ProjectWorld,
         spec: &NetworkSpec,
         view: &HostView,
+        neighbours: &[ProjectWorld],
         given: &mut Given,
     ) -> Result<Option<NetworkPlace>, StoreError> {
         let host = &view.host.id;
@@ -178,18 +195,56 @@ impl Services {
         }
         let mut blocks = view.blocks.clone();
         blocks.ours.extend(given.networks.iter().filter(|it| it.host_id == *host).map(|it| it.subnet));
-        let Some(subnet) = blocks.next() else { return Ok(None) };
+        blocks.near.extend(world.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
+        let shared = view.blocks.shared.get(&spec.global_name(&world.project.name)).copied();
+        let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };
+        let mut spec = spec.clone();
+        let mut others =
+            neighbours.iter().flat_map(|it| it.networks.iter().map(|place| (&it.project.name, place)));
+        if let Some((owner, other)) = others.find(|(_, it)| it.host_id == *host && Some(it.subnet) == shared)
+        {
+            spec.joined = Some(JoinedNetwork {
+                id: other.engine_id().clone(),
+                name: scheduler::desired::network_name(owner, other),
+            });
+            (spec.gateway, spec.mtu) = (other.spec.gateway, other.spec.mtu);
+        }
         let place = NetworkPlace {
             id: NetworkId::generate(unsigned(crate::clock::now()), random()?),
             project_id: world.project.id.clone(),
             host_id: host.clone(),
-            spec: spec.clone(),
+            spec,
             subnet,
         };
         given.networks.push(place.clone());
         given.writes.push(ProjectWrite::Network(place.clone()));
         Ok(Some(place))
     }
+}
+
+fn volume_place(
+    world: &ProjectWorld,
+    host_id: host_proto::id::HostId,
+    spec: model::service::VolumeSpec,
+    now: UnixMillis,
+) -> Result<VolumePlace, StoreError> {
+    let id = VolumeId::generate(unsigned(now), random()?);
+    Ok(VolumePlace {
+        id,
+        project_id: world.project.id.clone(),
+        host_id,
+        spec,
+        doomed: false,
+        created_at: now,
+    })
+}
+
+/// The addresses on a host that replicas of a project have, and the fixed ones that its releases ask for.
+fn taken_addresses<'a>(world: &'a ProjectWorld, view: &'a HostView) -> impl Iterator<Item = Ipv4Addr> {
+    let here = world.replicas.iter().filter(|it| it.host_id == view.host.id).flat_map(|it| &it.addresses);
+    let fixed =
+        world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
+    here.map(|it| it.ip).chain(fixed)
 }
 
 /// Random bytes, for identifiers and secrets that are stored.

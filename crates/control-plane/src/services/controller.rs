@@ -140,7 +140,9 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
     let mut hosts = BTreeSet::new();
     for change in changes {
         match change {
-            Change::Add { host_id, .. } => drop(hosts.insert(host_id.clone())),
+            Change::Add { host_id, .. } | Change::RecordVolume { host_id, .. } => {
+                drop(hosts.insert(host_id.clone()))
+            }
             Change::Phase { replica_id, .. }
             | Change::Adopt { replica_id, .. }
             | Change::Forget(replica_id) => {
@@ -152,7 +154,9 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
             }
             // Which ports are open follows from the wanted releases.
             Change::Item { .. } => {}
-            Change::Deployment { .. } => hosts.extend(world.hosts().into_iter().cloned()),
+            Change::PinImage { .. } | Change::Deployment { .. } => {
+                hosts.extend(world.hosts().into_iter().cloned())
+            }
         }
     }
     hosts

@@ -1,10 +1,15 @@
 //! Compose files become releases and a deployment. What would happen is worked out the same way for the plan that a
 //! person reads and for the deployment itself; only the second one writes anything.
 
+mod binds;
+mod host_access;
 mod outline;
 mod plan;
+mod ports;
+mod proxies;
 mod rollback;
 mod size;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +63,8 @@ pub(crate) struct Wish {
     pub(crate) source: String,
     pub(crate) message: String,
     pub(crate) force: bool,
+    /// Why it needs host access that the request does not allow.
+    pub(crate) refusal: Option<String>,
 }
 
 /// A file that came along.
@@ -69,7 +76,7 @@ pub(crate) struct Given {
 
 impl Wish {
     /// Reads the request for a project.
-    pub(crate) fn read(project: &str, body: api::services::Deploy) -> Result<Self, DeployError> {
+    pub(crate) fn read(project: &str, body: api::uploads::DeployRequest) -> Result<Self, DeployError> {
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         if files.is_empty() {
@@ -82,7 +89,10 @@ impl Wish {
             project: Some(project),
             env_files: &body.env_files,
         };
-        let compose = compose::parse(&input).map_err(DeployError::Files)?;
+        let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
+        binds::attach(&mut compose, &body.uploads)?;
+        proxies::keep_upstream_addresses(&mut compose);
+        let refusal = host_access::grant(&mut compose, body.allow_host_access);
         let mut contents = Vec::new();
         let mut stored = Vec::new();
         for secret in &compose.secrets {
@@ -112,7 +122,7 @@ impl Wish {
             return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", large.name)));
         }
         let source = body.files.iter().map(|file| file.text.as_str()).collect::<Vec<_>>().join("\n---\n");
-        Ok(Self { compose, contents, stored, source, message: body.message, force: body.force })
+        Ok(Self { compose, contents, stored, source, message: body.message, force: body.force, refusal })
     }
 }
 
@@ -129,6 +139,9 @@ type Files = BTreeMap<(FileKind, String), FileId>;
 impl Services {
     /// What a deployment would do. Nothing is written.
     pub(crate) async fn plan(&self, project: &str, wish: &Wish) -> Result<Outline, DeployError> {
+        if let Some(refusal) = &wish.refusal {
+            return Err(DeployError::Refused(vec![refusal.clone()]));
+        }
         let rows = self.store.project(project).await?;
         let has_files = !(wish.contents.is_empty() && wish.stored.is_empty());
         let known = match rows.as_ref().filter(|_| has_files) {
@@ -162,6 +175,14 @@ impl Services {
         let plan = self.plan(project, wish).await?;
         if !plan.refusals.is_empty() {
             return Err(DeployError::Refused(plan.refusals));
+        }
+        let archives = wish.compose.services.iter().flat_map(|it| it.spec.container.uploads.values());
+        if let Some(blob) =
+            self.store.missing_content(archives.flat_map(|it| it.chunks.clone()).collect()).await?.first()
+        {
+            return Err(DeployError::Input(format!(
+                "blob {blob} was not uploaded; upload it and deploy again"
+            )));
         }
         // Without anything to keep first, what was planned is what is written.
         let is_known = plan.project.version > 0;
@@ -249,7 +270,7 @@ impl Services {
             message: message.to_owned(),
             created_at: now,
         };
-        let deployment = self.store.begin_deployment(new, entry.clone()).await?;
+        let deployment = self.store.begin_deployment(new, host_access::audited(entry, outline)).await?;
         self.hub.projects_changed([outline.project.name.clone()]);
         self.look_at(outline.project.id.clone());
         Ok(deployment)

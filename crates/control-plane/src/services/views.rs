@@ -67,7 +67,15 @@ impl Services {
                 left_volumes: left.get(&load.host.id).cloned(),
                 blocks: Blocks {
                     range: self.networks,
-                    ours: load.subnets,
+                    ours: load.networks.iter().map(|(_, it)| it.subnet).collect(),
+                    // Of several with one name, the oldest is joined.
+                    shared: load
+                        .networks
+                        .into_iter()
+                        .rev()
+                        .filter(|(_, it)| it.project_id != *wanted.project)
+                        .map(|(name, it)| (name, it.subnet))
+                        .collect(),
                     near: crate::hosts::local_subnets(&load.host.facts),
                     taken: live.taken,
                     refused: live.refused,

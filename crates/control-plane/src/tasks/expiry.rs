@@ -10,6 +10,8 @@ use crate::clock;
 const PERIOD: Duration = Duration::from_secs(600);
 /// In one transaction, so that agents that report meanwhile do not wait.
 const AT_ONCE: u32 = 500;
+/// How long an uploaded blob waits for a release to refer to it.
+const UNUSED_UPLOAD: Duration = Duration::from_hours(24);
 
 pub(super) async fn run(tasks: Tasks) {
     let mut clock = super::every(PERIOD);
@@ -39,6 +41,7 @@ async fn turn(tasks: &Tasks) -> Result<(), StoreError> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+    while tasks.store.expire_content(clock::now().before(UNUSED_UPLOAD)).await? > 0 {}
     while tasks.store.sweep_blobs(AT_ONCE).await? > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

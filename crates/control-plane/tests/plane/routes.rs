@@ -96,6 +96,8 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     let none = Value::Null;
     let compose = json!({ "files": [{ "name": "c.yaml", "text": "services: {web: {image: nginx}}" }] });
     vec![
+        ("POST", "/blobs/missing", Operator, json!({ "items": [] })),
+        ("PUT", "/blobs/{sha256}", Operator, none.clone()),
         ("GET", "/hosts", Viewer, none.clone()),
         ("GET", "/hosts/{host}", Viewer, none.clone()),
         ("PATCH", "/hosts/{host}", Operator, json!({ "mode": "cordoned" })),

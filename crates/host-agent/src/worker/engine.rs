@@ -8,6 +8,7 @@ use host_drivers::docker::events::{self, Hint};
 use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FilePlaces, Look, Observer};
 use host_drivers::files::Files;
 use host_drivers::hands::Hands;
+use host_drivers::uploads::Uploads;
 use host_proto::DesiredState;
 use host_proto::id::HostId;
 use reconcile::{Actual, Trouble};
@@ -20,6 +21,7 @@ use crate::options::Options;
 pub(crate) struct Engines {
     options: EngineOptions,
     files: Files,
+    uploads: Uploads,
     hints: Option<mpsc::Sender<Hint>>,
     present: Option<Present>,
     /// For tasks that read logs.
@@ -47,8 +49,18 @@ impl Engines {
             host,
             files: places.clone(),
             allow_host_paths: options.allow_host_paths.clone(),
+            host_access_file: Some(options.host_access_file()),
         };
-        Self { options: engine, files: Files::new(places), hints: None, present: None, shared, info: None }
+        let uploads = Uploads::new(Arc::new(crate::blobs::ServerBlobs(options.identity.clone())));
+        Self {
+            options: engine,
+            files: Files::new(places),
+            uploads,
+            hints: None,
+            present: None,
+            shared,
+            info: None,
+        }
     }
 
     pub(crate) fn hint_to(&mut self, hints: mpsc::Sender<Hint>) {
@@ -97,7 +109,8 @@ impl Engines {
                 Some(hints) => tokio::spawn(events::watch(engine.clone(), hints.clone(), events::SILENCE)),
                 None => tokio::spawn(std::future::ready(())),
             };
-            let hands = Hands { engine: engine.clone(), files: self.files.clone() };
+            let hands =
+                Hands { engine: engine.clone(), files: self.files.clone(), uploads: self.uploads.clone() };
             self.present = Some(Present { hands, observer: Observer::new(engine.clone()), watcher });
         }
         self.shared.send_replace(Some(engine));

@@ -52,7 +52,9 @@ impl Engine {
             }
             Action::PullImage { image } => {
                 let say = |line: &str| tracing::debug!(%image, "pull: {line}");
-                self.pull(image, &desired.registry, say).await
+                let mut users = desired.replicas.iter().filter(|it| pull_name(&it.image) == *image);
+                self.pull(image, &desired.registry, users.find_map(|it| it.engine.platform.as_deref()), say)
+                    .await
             }
             Action::CreateContainer { replica, .. } => self.create_container(desired, replica).await,
             Action::Connect { container, network, ip } => {
@@ -67,7 +69,7 @@ impl Engine {
             Action::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
             Action::Kill { container } => self.kill(container).await,
             Action::RemoveContainer { container, force } => self.remove(container, *force).await,
-            Action::WriteFile { .. } | Action::RemoveFile { .. } => {
+            Action::SyncUploads { .. } | Action::WriteFile { .. } | Action::RemoveFile { .. } => {
                 Err(refused("files are not the engine's business".to_owned()))
             }
         }
@@ -80,7 +82,8 @@ impl Engine {
 
     /// Makes a volume. An engine gives the one that it has when the name is taken: that one is only ours if it says so.
     async fn create_volume(&self, volume: &Volume) -> Result<(), Trouble> {
-        let options = spec::volume_options(&self.options, volume).map_err(refused)?;
+        let options = spec::volume_options(&self.options, volume, self.options.permits_host_access())
+            .map_err(refused)?;
         let request = VolumeCreateRequest {
             name: Some(volume.name.clone()),
             driver: Some(volume.driver.clone()),
@@ -108,10 +111,14 @@ impl Engine {
                 super::trouble::retry(format!("the image {} is not here", spec.image.reference))
             })?,
         };
-        let Request { body, more } =
+        let Request { mut body, more } =
             spec::request(&self.options, self.api, desired, spec, image).map_err(refused)?;
-        let options =
-            CreateContainerOptions { name: Some(spec.name.clone()), ..CreateContainerOptions::default() };
+        self.adapt_to_image(spec, &mut body).await?;
+        self.resolve_volumes(desired, spec, &mut body).await?;
+        let options = CreateContainerOptions {
+            name: Some(spec.name.clone()),
+            platform: spec.engine.platform.clone().unwrap_or_default(),
+        };
         let call = self.docker.create_container(Some(options), body);
         let made = within(LIMIT, "create container", call).await?;
         for (network, end) in more {
@@ -150,7 +157,8 @@ impl Engine {
     }
 
     async fn remove(&self, container: &str, force: bool) -> Result<(), Trouble> {
-        let options = RemoveContainerOptions { force, v: true, ..RemoveContainerOptions::default() };
+        // Anonymous volumes stay: the next replica inherits them.
+        let options = RemoveContainerOptions { force, v: false, ..RemoveContainerOptions::default() };
         let call = self.docker.remove_container(container, Some(options));
         let going = |error: &Error| {
             status_of(error) == Some(404) || error.to_string().contains("is already in progress")

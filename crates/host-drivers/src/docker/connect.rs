@@ -31,6 +31,8 @@ impl ApiVersion {
     pub const OLDEST: Self = Self { major: 1, minor: 41 };
     /// The newest whose changes were read.
     pub const NEWEST: Self = Self { major: 1, minor: 52 };
+    /// A subpath of a volume can be mounted: Docker 26.
+    pub(crate) const VOLUME_SUBPATH: Self = Self { major: 1, minor: 45 };
     /// Which network is a container's way out can be said; direct routing is refused unless it is allowed.
     pub(crate) const GATEWAY_PRIORITY: Self = Self { major: 1, minor: 48 };
     /// Interfaces can be named that direct routing is allowed from.
@@ -99,7 +101,7 @@ impl Engine {
             .parse()
             .and_then(|oldest| ApiVersion::settle(oldest, newest.parse()?))
             .map_err(|text| Trouble { text, kind: TroubleKind::Refused })?;
-        let docker = docker.with_request_modifier(move |request| versioned(request, api));
+        let docker = docker.with_request_modifier(move |request| url_safe_auth(versioned(request, api)));
         Ok(Self { docker, api, options, images: Mutex::default(), started: Mutex::default() })
     }
 
@@ -120,11 +122,23 @@ impl Engine {
                 .unwrap_or_else(|| "iptables".to_owned()),
             cgroup_version: cgroup,
             live_restore: info.live_restore_enabled.unwrap_or_default(),
+            host_access: None,
             root_dir: info.docker_root_dir.unwrap_or_default(),
         };
         let containers = info.containers.and_then(|count| u64::try_from(count).ok()).unwrap_or_default();
         Ok(EngineInfo { facts, containers })
     }
+}
+
+/// The library encodes credentials in standard base64. The engine decodes the URL-safe alphabet, and pulls anonymously
+/// when that fails.
+fn url_safe_auth(mut request: BollardRequest) -> BollardRequest {
+    if let Some(value) = request.headers_mut().get_mut("x-registry-auth")
+        && let Ok(Ok(fixed)) = value.to_str().map(|text| text.replace('+', "-").replace('/', "_").parse())
+    {
+        *value = fixed;
+    }
+    request
 }
 
 /// Puts the version into the path. The library leaves it out, and without it the engine's own default decides how it

@@ -18,22 +18,23 @@ const LAST_LINES: usize = 10;
 const LINE_CHARS: usize = 500;
 
 impl Engine {
-    /// Looks at a container closely: what the list does not show, and its health when it runs. Its last lines are read
+    /// Looks at a container closely: what the list does not show, its health when it runs, and its image reference. Its last lines are read
     /// when it failed.
     pub(crate) async fn details(
         &self,
         container: &Container,
-    ) -> Result<(Details, Option<HealthState>), Trouble> {
+    ) -> Result<(Details, Option<HealthState>, String), Trouble> {
         let call = self.docker.inspect_container(&container.id, None::<InspectContainerOptions>);
         let found = within(LIMIT, "inspect", call).await?;
         let runs = running(&found);
+        let reference = found.config.as_ref().and_then(|it| it.image.clone()).unwrap_or_default();
         let mut details = details(found);
         if failed(container, &details) {
             let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
             details.last_log_lines =
                 lines.iter().map(|line| line.chars().take(LINE_CHARS).collect()).collect();
         }
-        Ok((details, runs))
+        Ok((details, runs, reference))
     }
 }
 
@@ -66,7 +67,7 @@ fn details(found: ContainerInspectResponse) -> Details {
     let never = |time: &String| time.starts_with("0001-");
     // One that is started again and again "runs" for the engine also while it waits for its turn.
     let running = state.running.unwrap_or_default() && !state.restarting.unwrap_or_default();
-    let check = state.health.and_then(|health| {
+    let check = state.health.filter(|it| it.status != Some(HealthStatusEnum::HEALTHY)).and_then(|health| {
         let last = health.log?.pop()?;
         let output = last.output.unwrap_or_default();
         let failed = last.exit_code.is_some_and(|code| code != 0);
@@ -80,5 +81,6 @@ fn details(found: ContainerInspectResponse) -> Details {
         restarts: found.restart_count.and_then(|count| u64::try_from(count).ok()).unwrap_or_default(),
         pid: state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid != 0),
         last_log_lines: Vec::new(),
+        resolved_image: None,
     }
 }

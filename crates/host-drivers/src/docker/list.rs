@@ -46,6 +46,15 @@ pub(crate) fn container(places: &FilePlaces, summary: ContainerSummary) -> Optio
             .map(|(name, end)| (name, end.ip_address.and_then(|ip| ip.parse().ok())))
             .collect(),
         volumes: volumes(&mounts),
+        anonymous_volumes: mounts
+            .iter()
+            .filter_map(|it| {
+                Some((
+                    it.destination.clone()?,
+                    it.name.clone().filter(|name| host_proto::desired::is_sha256(name))?,
+                ))
+            })
+            .collect(),
         files: mounts.iter().filter_map(|mount| places.file_at(mount.source.as_deref()?)).collect(),
         details: None,
     })

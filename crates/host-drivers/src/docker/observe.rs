@@ -110,6 +110,7 @@ impl Observer {
             taken,
             volumes: seen(volumes),
             containers: Seen::Known(containers),
+            synced: BTreeMap::new(),
             images,
             files: Seen::Unknown("not looked at".to_owned()),
         }
@@ -138,7 +139,13 @@ impl Observer {
                 }
             }
             // Gone meanwhile, or the engine is slow: the list says enough.
-            if let Ok((mut details, runs)) = self.engine.details(container).await {
+            if let Ok((mut details, runs, reference)) = self.engine.details(container).await {
+                let resolved =
+                    self.looks.get(&container.id).and_then(|(_, before)| before.resolved_image.clone());
+                details.resolved_image = match resolved {
+                    Some(resolved) => Some(resolved),
+                    None => self.engine.resolve_image(&container.image, &reference).await,
+                };
                 match runs {
                     Some(health) if is_owed => {
                         (container.state, container.health) = (ContainerState::Running, health);

@@ -8,6 +8,7 @@ use bollard::models::CreateImageInfo;
 use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
 use futures_util::StreamExt;
 use host_proto::desired::{Image, Registry};
+use host_proto::report::ResolvedImage;
 use reconcile::Trouble;
 use reconcile::images::{Reference, pull_name};
 
@@ -33,6 +34,18 @@ impl Engine {
         self.has_image(&id).await.then_some(id)
     }
 
+    /// The digest of an image in the repository of `reference`, or its id if it has none there.
+    pub(super) async fn resolve_image(&self, id: &str, reference: &str) -> Option<ResolvedImage> {
+        let image = within(LOOK, "inspect image", self.docker.inspect_image(id)).await.ok()?;
+        // The engine lists Docker Hub's repositories by their short names.
+        let short =
+            |name: &str| name.trim_start_matches("docker.io/").trim_start_matches("library/").to_owned();
+        let repository = short(&Reference::parse(reference).name);
+        let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
+        let digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
+        Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
+    }
+
     async fn has_image(&self, name: &str) -> bool {
         within(LOOK, "inspect image", self.docker.inspect_image(name)).await.is_ok()
     }
@@ -42,6 +55,7 @@ impl Engine {
         &self,
         name: &str,
         registry: &Registry,
+        platform: Option<&str>,
         mut progress: impl FnMut(&str) + Send,
     ) -> Result<(), Trouble> {
         let reference = Reference::parse(name);
@@ -50,6 +64,7 @@ impl Engine {
         let options = CreateImageOptions {
             from_image: Some(reference.name.clone()),
             tag: Some(tag),
+            platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
         let credentials = credentials(registry, &reference.registry);

@@ -1,6 +1,7 @@
 //! A replica of a state as a request to the engine: everything that a container is made of, in one pure function.
 
 mod host;
+mod overrides;
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -59,7 +60,7 @@ pub(crate) fn request(
         networking_config: first,
         ..ContainerCreateBody::default()
     };
-    Ok(Request { body, more })
+    Ok(Request { body: overrides::apply(options, desired, spec, body)?, more })
 }
 
 /// The networks of a replica with its address in each, in order.

@@ -146,9 +146,9 @@ pub enum VolumeOrigin {
     External,
 }
 
-/// Whether a name is one that the engine generates for anonymous volumes.
-pub fn is_anonymous_volume(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+/// Whether a text is 64 lowercase hexadecimal digits: a SHA-256, or the engine's name for an anonymous volume.
+pub fn is_sha256(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// An uploaded file or directory inside a volume.

@@ -129,10 +129,6 @@ pub struct Facts {
     pub private_ips: Vec<IpAddr>,
     /// What it runs in: `none`, `kvm`, `lxc`…
     pub virtualization: String,
-    /// Whether the host permits host access. Absent from agents that support neither it nor engine overrides,
-    /// mount options and uploads.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub host_access: Option<bool>,
 }
 
 /// A file system.
@@ -171,6 +167,10 @@ pub struct DockerFacts {
     pub live_restore: bool,
     /// Where it keeps its data.
     pub root_dir: String,
+    /// Whether the host permits host access. Absent from agents that support neither it nor engine overrides,
+    /// mount options and uploads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_access: Option<bool>,
 }
 
 /// What carries the mesh.

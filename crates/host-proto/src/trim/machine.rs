@@ -54,6 +54,7 @@ impl Trim for DockerFacts {
             cgroup_version,
             live_restore: _,
             root_dir,
+            host_access: _,
         } = self;
         let words = [version, api_min, api_max, api, storage_driver, firewall_backend, cgroup_version];
         words.into_iter().for_each(|text| line(text, WORD));

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Trim, line, list, maybe, shorten};
-use crate::desired::Section;
-use crate::limits::{LAST_LINES, LEFT_VOLUMES, MAX_ITEMS, MAX_REPLICAS, NAME, TAKEN_BLOCKS, TEXT, WORD};
+use crate::desired::{Section, is_sha256};
+use crate::limits::{
+    LAST_LINES, LEFT_VOLUMES, MAX_ITEMS, MAX_REPLICAS, NAME, PARTS, TAKEN_BLOCKS, TEXT, WORD,
+};
 use crate::message::{LeftVolume, ReplicaStatus, SectionResult, StateApplied};
 use crate::report::{ItemResult, ReplicaReport};
 
@@ -94,7 +96,18 @@ impl Trim for ReplicaReport {
             last_error,
             last_log_lines,
             held_reason,
+            resolved_image,
+            anonymous_volumes,
+            warning,
         } = self;
+        maybe(warning, TEXT);
+        // These go back to hosts in desired states, so malformed ones are dropped instead of cut.
+        resolved_image.take_if(|it| !it.digest.strip_prefix("sha256:").is_some_and(is_sha256));
+        let valid = |(target, name): &(String, String)| {
+            target.len() <= NAME && !target.contains(char::is_control) && is_sha256(name)
+        };
+        *anonymous_volumes =
+            std::mem::take(anonymous_volumes).into_iter().filter(valid).take(PARTS).collect();
         line(spec_hash, WORD);
         maybe(container_id, WORD);
         maybe(started_at, WORD);

@@ -198,6 +198,24 @@ pub struct NetworkPlace {
     pub subnet: Subnet,
 }
 
+impl NetworkPlace {
+    /// The address of its bridge.
+    pub fn gateway(&self) -> Ipv4Addr {
+        self.spec.gateway.filter(|it| self.subnet.contains(*it)).unwrap_or_else(|| self.subnet.gateway())
+    }
+
+    /// The identifier of its engine network, which projects can share.
+    pub fn engine_id(&self) -> &NetworkId {
+        self.spec.joined.as_ref().map_or(&self.id, |it| &it.id)
+    }
+
+    /// The name under which other projects join it, as its project declares it now.
+    pub fn global_name(&self, project: &Project) -> String {
+        let declared = project.networks.iter().find(|it| it.name == self.spec.name);
+        declared.unwrap_or(&self.spec).global_name(&project.name)
+    }
+}
+
 /// A volume of a project on a host. It stays when nobody uses it, until a person removes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumePlace {

@@ -99,6 +99,12 @@ impl Replica {
         })
     }
 
+    /// Whether it has exited with 0 and its release counts that as success.
+    pub fn is_completed(&self, release: &super::Release) -> bool {
+        let exited = |it: &ReplicaReport| it.state == ReplicaState::Exited && it.exit_code == Some(0);
+        release.spec.can_complete() && self.report.as_ref().is_some_and(exited)
+    }
+
     /// Whether it has a check.
     pub fn is_checked(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.health != HealthState::None)

@@ -44,7 +44,27 @@ impl ProjectWorld {
             None => service.current.as_ref(),
         };
         let release = id.and_then(|id| self.releases.get(id));
-        Wanted { release, count: release.map_or(0, |release| release.spec.scale.count()) }
+        Wanted { release, count: release.map_or(0, |release| self.replica_count(release)) }
+    }
+
+    /// How many replicas a release should have. For a global service: one for each host that it was placed on.
+    pub fn replica_count(&self, release: &Release) -> u32 {
+        if release.spec.scale != crate::service::Scale::Global {
+            return release.spec.scale.count();
+        }
+        let hosts: BTreeSet<_> =
+            self.replicas_of(&release.service_id).filter(|it| it.stays()).map(|it| &it.host_id).collect();
+        u32::try_from(hosts.len()).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// Whether a replica has run to completion.
+    pub fn is_completed(&self, replica: &Replica) -> bool {
+        self.release_of(replica).is_some_and(|release| replica.is_completed(release))
+    }
+
+    /// Whether a replica is in service and either ready or completed, by its last report.
+    pub fn is_working(&self, replica: &Replica) -> bool {
+        replica.phase == super::Phase::Serving && (replica.is_ready() || self.is_completed(replica))
     }
 
     /// The replicas of a service.

@@ -24,6 +24,8 @@ pub(crate) enum AgentVerb {
     Netd(Places),
     /// Say how this host stands
     Status(StatusArgs),
+    /// Allow or deny host access: absolute bind mounts, privileged containers, devices and host namespaces
+    HostAccess(HostAccessArgs),
     /// Stop being a host; containers stay unless their removal is asked for
     Leave(LeaveArgs),
 }
@@ -95,6 +97,16 @@ pub(crate) struct LeaveArgs {
     /// Do not ask
     #[arg(long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) places: Places,
+}
+
+/// `muster agent host-access`.
+#[derive(Debug, Args)]
+pub(crate) struct HostAccessArgs {
+    /// With `allow`, every operator of the control plane can become root on this host. Shows the setting if omitted
+    #[arg(value_parser = ["allow", "deny"])]
+    pub(crate) setting: Option<String>,
     #[command(flatten)]
     pub(crate) places: Places,
 }

@@ -27,6 +27,12 @@ pub(crate) struct ComposeArgs {
     /// Replace replicas although nothing about them changed
     #[arg(long)]
     pub(crate) force: bool,
+    /// Allow absolute bind mounts, privileged containers, devices and host namespaces, on hosts that permit them (audited)
+    #[arg(long)]
+    pub(crate) allow_host_access: bool,
+    /// Leave a path out of the upload of relative bind mounts, such as ./data; repeatable
+    #[arg(long, value_name = "PATH")]
+    pub(crate) no_upload: Vec<String>,
 }
 
 /// Whether to wait for a deployment: yes, unless somebody says otherwise.

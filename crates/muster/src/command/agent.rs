@@ -8,7 +8,7 @@ use host_proto::Secret;
 use host_proto::join::TrustAnchor;
 
 use super::consent;
-use crate::cli::agent::{AgentArgs, AgentVerb, JoinArgs, LeaveArgs, Places, StatusArgs};
+use crate::cli::agent::{AgentArgs, AgentVerb, HostAccessArgs, JoinArgs, LeaveArgs, Places, StatusArgs};
 use crate::failure::{Failure, Kind};
 use crate::logging::{self, LogFormat};
 use crate::output::{self, counted};
@@ -42,6 +42,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
             logging::start(LogFormat::Text, debug);
             runtime.block_on(boot(with_netd(options(places)?)))
         }
+        AgentVerb::HostAccess(args) => host_access(args),
         AgentVerb::Status(args) => status(args),
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
     }
@@ -189,6 +190,22 @@ async fn boot(options: Options) -> Result<(), Failure> {
     }
     tracing::info!("in place: {}", booted.done.join(", "));
     Ok(())
+}
+
+fn host_access(args: HostAccessArgs) -> Result<(), Failure> {
+    let options = options(args.places)?;
+    let name = host_agent::status(&options).map_err(|error| Failure::of(&error))?.name;
+    let file = options.host_access_file();
+    let changed = match args.setting.as_deref() {
+        Some("allow") => std::fs::write(&file, ""),
+        Some(_) if file.exists() => std::fs::remove_file(&file),
+        _ => Ok(()),
+    };
+    changed.map_err(|error| Failure::of(&error).at(&file.display().to_string()))?;
+    output::line(&match file.exists() {
+        true => format!("Host access is allowed on {name}, for deployments with --allow-host-access."),
+        false => format!("Host access is denied on {name}. Existing containers keep the access they have."),
+    })
 }
 
 fn status(args: StatusArgs) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ mod scale;
 mod secrets;
 mod services;
 mod sources;
+mod uploads;
 
 use std::time::Duration;
 

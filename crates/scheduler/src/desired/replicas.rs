@@ -43,10 +43,10 @@ pub(super) fn replica(
         .map(|mount| {
             let source = source(project, release, &mount.source, host, &mut files);
             let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
-            wire::Mount { source, target: mount.target.clone(), read_only }
+            wire::Mount { source, target: mount.target.clone(), read_only, options: mount_options(mount) }
         })
         .collect();
-    let spec = wire::ReplicaSpec {
+    let mut spec = wire::ReplicaSpec {
         replica_id: replica.id.clone(),
         service_id: replica.service_id.clone(),
         release_id: replica.release_id.clone(),
@@ -61,16 +61,9 @@ pub(super) fn replica(
         },
         kind: match scale {
             Scale::Singleton => wire::Kind::Singleton,
-            Scale::Replicas { .. } => wire::Kind::Service,
+            Scale::Replicas { .. } | Scale::Global => wire::Kind::Service,
         },
-        image: wire::Image {
-            reference: container.image.to_string(),
-            digest: container.image.digest().map(str::to_owned),
-            pull: match container.pull {
-                Pull::Missing => wire::Pull::Missing,
-                Pull::Always => wire::Pull::Always,
-            },
-        },
+        image: image(&release.spec, host),
         command: container.command.clone(),
         entrypoint: container.entrypoint.clone(),
         workdir: container.working_dir.clone(),
@@ -93,8 +86,59 @@ pub(super) fn replica(
         security: security(&release.spec),
         init: container.init,
         depends_on: Vec::new(),
+        engine: container.engine.clone(),
+        host_access: release.spec.host_access,
+        joins: BTreeMap::new(),
+        inherited_volumes: crate::anonymous::inherited(project, service, replica),
     };
+    for name in container.engine.joined_services() {
+        join(project, host, name, &mut spec);
+    }
     Built { spec, files }
+}
+
+/// Joins the namespaces of the newest replica of a service. Its id is part of the hash, so the container is recreated
+/// whenever that replica is replaced, and rests until the replacement runs.
+fn join(project: &ProjectWorld, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
+    let replicas = project.service(service).into_iter().flat_map(|it| project.replicas_of(&it.id));
+    let here = replicas.filter(|it| it.host_id == host.id && it.phase != Phase::Removing);
+    let target =
+        here.max_by_key(|it| (it.phase != Phase::Preparing, std::cmp::Reverse(it.number), it.created_at));
+    let Some(target) = target.filter(|it| it.is_made()) else {
+        spec.desired = wire::DesiredRun::Absent;
+        return;
+    };
+    if target.is_coming() && target.report.as_ref().is_none_or(|it| it.started_at.is_none()) {
+        spec.desired = wire::DesiredRun::Stopped;
+    }
+    spec.spec_hash = spec_hash(&format!("{}\0{}", spec.spec_hash, target.id), []);
+    spec.joins.insert(service.to_owned(), target.id.clone());
+}
+
+fn image(spec: &ServiceSpec, host: &Host) -> wire::Image {
+    wire::Image {
+        reference: spec.container.image.to_string(),
+        digest: spec.image_digest(&host.id).map(str::to_owned),
+        pull: match spec.container.pull {
+            Pull::Missing => wire::Pull::Missing,
+            Pull::Always => wire::Pull::Always,
+            Pull::Never => wire::Pull::Never,
+        },
+    }
+}
+
+fn mount_options(mount: &model::service::Mount) -> wire::MountOptions {
+    let none = wire::MountOptions::default();
+    match mount.source {
+        MountSource::Volume { no_copy, .. } => {
+            wire::MountOptions { no_copy, subpath: mount.subpath.clone(), ..none }
+        }
+        MountSource::HostPath { create, .. } => {
+            wire::MountOptions { create, propagation: mount.propagation.clone(), ..none }
+        }
+        MountSource::Tmpfs { mode, .. } => wire::MountOptions { mode, ..none },
+        MountSource::Secret { .. } | MountSource::Config { .. } => none,
+    }
 }
 
 /// A mount whose source is nowhere names one that the state does not list, and its host refuses to make the replica:
@@ -143,12 +187,14 @@ fn file(
 fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectWorld) -> Vec<String> {
     let first = replica.addresses.first();
     let place = first.and_then(|it| project.networks.iter().find(|place| place.id == it.network_id));
-    let hosts = release.spec.container.extra_hosts.iter().filter_map(|host| {
+    let hosts = release.spec.container.extra_hosts.iter().map(|host| {
         let ip = match &host.address {
             HostAddress::Ip(ip) => ip.to_string(),
-            HostAddress::Gateway => place?.subnet.gateway().to_string(),
+            HostAddress::Gateway => {
+                place.map_or_else(|| "host-gateway".to_owned(), |it| it.gateway().to_string())
+            }
         };
-        Some(format!("{}:{ip}", host.name))
+        format!("{}:{ip}", host.name)
     });
     hosts.collect()
 }
@@ -198,6 +244,18 @@ fn health(spec: &ServiceSpec) -> wire::Health {
         start_period_ms: health.start_period_ms,
         retries: health.retries,
         success_threshold: health.success_threshold,
+        headers: match &health.check {
+            Check::Http { host_header, headers, .. } => {
+                let host = host_header.iter().map(|host| ("Host".to_owned(), host.clone()));
+                headers
+                    .clone()
+                    .into_iter()
+                    .chain(host)
+                    .map(|(name, value)| (name, Secret::new(value)))
+                    .collect()
+            }
+            _ => BTreeMap::new(),
+        },
     }
 }
 

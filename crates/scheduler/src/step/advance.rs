@@ -19,7 +19,7 @@ impl Look<'_> {
         match self.wanted.release {
             Some(release) => {
                 self.fill(step, failed, release, &replicas);
-                for replica in replicas.iter().filter(|it| it.stays() && it.number > self.wanted.count) {
+                for replica in replicas.iter().filter(|it| it.stays() && !self.has_slot(it)) {
                     self.dismiss(step, replica);
                 }
             }
@@ -30,7 +30,7 @@ impl Look<'_> {
     /// A replica's own way, whatever becomes of the others.
     fn go_on(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
         // One too many is dismissed, whether it works or not.
-        let is_wanted = self.is_current(replica) && replica.number <= self.wanted.count;
+        let is_wanted = self.is_current(replica) && self.has_slot(replica);
         if replica.stays() && is_wanted && self.gives_up_place(step, failed, replica) {
             return;
         }
@@ -89,7 +89,8 @@ impl Look<'_> {
         let Some(release) = self.wanted.release else { return };
         if let Some(host) = self.gone(replica) {
             // What may never be there twice is moved by people only (OFF-2).
-            let moves = self.order() == Order::StartFirst && release.spec.scale != Scale::Singleton;
+            let moves =
+                self.order() == Order::StartFirst && matches!(release.spec.scale, Scale::Replicas { .. });
             let placed = moves.then(|| self.place(release));
             step.looks_further |= placed.as_ref().is_some_and(|it| !it.at_home);
             if placed.is_some_and(|it| it.host.is_some()) {
@@ -171,13 +172,13 @@ impl Look<'_> {
         };
         let leaves = |it: &&Replica| {
             let goes = matches!(it.phase, Phase::Draining | Phase::Removing);
-            let is_here = it.number <= self.wanted.count && self.is_online(it);
+            let is_here = self.has_slot(it) && self.is_online(it);
             is_here && !self.is_current(it) && (goes || replaced(it))
         };
         let comes = |it: &&Replica| it.is_coming() && self.is_current(it) && self.has_older(it, replicas);
         let awaited = replicas.iter().copied().find(|it| comes(it) || leaves(it));
         let mut busy = awaited.is_some();
-        for number in 1..=self.wanted.count {
+        for number in self.slots.keys().copied() {
             let here: Vec<&Replica> = replicas.iter().copied().filter(|it| it.number == number).collect();
             let (new, old): (Vec<&Replica>, Vec<&Replica>) =
                 here.into_iter().partition(|it| it.stays() && self.is_current(it));
@@ -200,6 +201,9 @@ impl Look<'_> {
                     let gone = old.is_empty() || self.order() == Order::StartFirst;
                     if gone {
                         self.add(step, failed, number, release, Phase::Starting);
+                    } else if old.iter().all(|it| self.is_online(it)) {
+                        // Added while its predecessor is still known, so that it takes over that one's addresses.
+                        self.add(step, failed, number, release, Phase::Preparing);
                     } else {
                         self.wait_for_end(step, failed, number, &old);
                     }
@@ -281,21 +285,32 @@ impl Look<'_> {
             let service = self.world.service(&dependency.service)?;
             let wanted = self.world.wanted(service);
             wanted.release?;
+            // An old migration may fail on a newer schema. That must not keep the old release from coming back.
+            if dependency.condition == Condition::Completed && !self.is_deployed() {
+                return None;
+            }
             let hash = |replica: &&Replica| {
                 self.world.release_of(replica).map(|it| &it.container_hash)
                     == wanted.release.map(|it| &it.container_hash)
             };
             let there =
-                self.world.replicas_of(&service.id).filter(hash).any(|replica| match dependency.condition {
-                    Condition::Started => matches!(
-                        replica.state(),
-                        host_proto::report::ReplicaState::Running
-                            | host_proto::report::ReplicaState::Starting
-                    ),
-                    Condition::Healthy => replica.phase == Phase::Serving && replica.is_ready(),
+                self.world.replicas_of(&service.id).filter(hash).filter(|it| it.stays()).any(|replica| {
+                    match dependency.condition {
+                        Condition::Completed => self.world.is_completed(replica),
+                        Condition::Started => {
+                            self.world.is_completed(replica)
+                                || matches!(
+                                    replica.state(),
+                                    host_proto::report::ReplicaState::Running
+                                        | host_proto::report::ReplicaState::Starting
+                                )
+                        }
+                        Condition::Healthy => replica.phase == Phase::Serving && replica.is_ready(),
+                    }
                 });
             let condition = match dependency.condition {
                 Condition::Started => "to run",
+                Condition::Completed => "to complete",
                 Condition::Healthy => "to be healthy",
             };
             (!there && wanted.count > 0).then(|| format!("{} {condition}", dependency.service))

@@ -249,7 +249,10 @@ fn closing(
     waiting(hosts, now, |view| {
         let here = || world.replicas.iter().filter(|it| it.host_id == view.host.id);
         let mine = here().filter(|it| it.service_id == item.service_id && it.stays());
-        let open = |id: &NetworkId| internal(id) && !view.closed.contains(id);
+        let open = |id: &NetworkId| {
+            internal(id)
+                && world.networks.iter().any(|it| it.id == *id && !view.closed.contains(it.engine_id()))
+        };
         let is_open = mine.flat_map(|it| &it.addresses).any(|at| open(&at.network_id));
         // Those that needed it open went last.
         is_open.then(|| here().map(|it| it.phase_since).fold(began, Ord::max))
@@ -281,14 +284,18 @@ fn is_there(
     release: Option<&ReleaseId>,
 ) -> bool {
     let release = release.and_then(|id| world.releases.get(id));
-    let count = release.map_or(0, |release| release.spec.scale.count());
+    let service = world.services.iter().find(|it| it.id == item.service_id);
+    let slots = service
+        .zip(release)
+        .map(|(service, release)| crate::global::slots(world, service, release, hosts))
+        .unwrap_or_default();
     let mut numbers = std::collections::BTreeSet::new();
     for replica in world.replicas_of(&item.service_id) {
         let same = release.is_some_and(|it| {
             world.release_of(replica).is_some_and(|its| its.container_hash == it.container_hash)
         });
         match replica.phase {
-            Phase::Serving if same && replica.number <= count => {
+            Phase::Serving if same && slots.contains_key(&replica.number) => {
                 numbers.insert(replica.number);
             }
             // What is being removed may take its time, unless nothing else is to be seen; a host that is gone removes it
@@ -297,5 +304,5 @@ fn is_there(
             _ => return false,
         }
     }
-    u32::try_from(numbers.len()).is_ok_and(|has| has == count)
+    numbers.len() == slots.len()
 }

@@ -31,6 +31,8 @@ pub(crate) enum Fate {
     Unhealthy,
     Exits,
     Silent,
+    /// Runs for 90 s, then exits with this code.
+    Job(i64),
 }
 
 impl Fate {
@@ -84,6 +86,11 @@ impl Wish {
     /// It mounts a volume, and does not say what that is.
     pub(crate) fn unknown_volume(mut self, name: &str) -> Self {
         self.0.container.mounts.push(mount(name));
+        self
+    }
+
+    pub(crate) fn one_shot(mut self) -> Self {
+        (self.0.one_shot, self.0.container.restart) = (true, model::service::Restart::Never);
         self
     }
 
@@ -410,6 +417,7 @@ impl Sim {
                 self.host.blocks.refused.push(left.subnet);
                 self.world.networks.retain(|it| it.id != network_id);
             }
+            Change::PinImage { .. } | Change::RecordVolume { .. } => panic!("this host reports neither"),
             Change::Forget(id) => self.world.replicas.retain(|it| it.id != id),
             Change::Item { service_id, outcome } => {
                 let deployment = self.world.deployment.as_mut().unwrap();
@@ -464,6 +472,8 @@ impl Sim {
                 (_, Some(Fate::Silent)) => continue,
                 (_, Some(Fate::NoImage)) => (ReplicaState::Failed, HealthState::None, 0),
                 (Phase::Preparing, _) => (ReplicaState::Creating, HealthState::None, 0),
+                (_, Some(Fate::Job(_))) if age < 90_000 => (ReplicaState::Running, HealthState::None, 0),
+                (_, Some(Fate::Job(_))) => (ReplicaState::Exited, HealthState::None, 0),
                 (_, Some(Fate::Exits)) => {
                     (ReplicaState::Restarting, HealthState::None, u64::try_from(age / 1000).unwrap())
                 }
@@ -483,6 +493,7 @@ impl Sim {
                 container_id: made.then(|| replica.id.to_string()),
                 health: state.1,
                 restarts: state.2,
+                exit_code: if let Some(Fate::Job(code)) = fate { Some(code) } else { None },
                 ..ReplicaReport::of(ids, "", state.0)
             };
             if replica.report.as_ref() != Some(&report) {

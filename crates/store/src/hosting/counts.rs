@@ -32,7 +32,7 @@ pub struct ServiceMark {
 impl Store {
     /// Every host.
     pub async fn host_marks(&self) -> Result<Vec<HostMark>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = "SELECT id, adopting, last_seen IS NOT NULL FROM host";
             let row = |row: &Row<'_>| {
                 Ok(HostMark {
@@ -48,9 +48,12 @@ impl Store {
 
     /// Every service.
     pub async fn service_marks(&self) -> Result<BTreeMap<ServiceId, ServiceMark>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             // What says no number runs once.
-            let sql = "SELECT s.id, CASE WHEN l.id IS NULL THEN 0 ELSE coalesce(json_extract(l.spec, '$.scale.count'), 1) END
+            let sql = "SELECT s.id, CASE WHEN l.id IS NULL THEN 0 
+                           WHEN l.spec -> 'scale' ->> 'kind' = 'global' THEN coalesce(nullif(
+                               (SELECT count(DISTINCT host_id) FROM replica WHERE service_id = s.id), 0), 1)
+                           ELSE coalesce(json_extract(l.spec, '$.scale.count'), 1) END
                  FROM service s LEFT JOIN service_release l ON l.id = s.current";
             let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, row.get(1)?));
             let wanted = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
@@ -59,9 +62,12 @@ impl Store {
                 .map(|(id, wanted)| (id, ServiceMark { wanted, on: BTreeMap::new() }))
                 .collect();
             let sql = "SELECT service_id, host_id, count(*),
-                 total(json_extract(report, '$.state') = 'running'
-                     AND coalesce(json_extract(report, '$.health'), 'none') IN ('none', 'healthy'))
-                 FROM replica WHERE phase = 'serving' GROUP BY service_id, host_id";
+                 total((report ->> 'state' = 'running' AND coalesce(report ->> 'health', 'none') IN ('none', 'healthy'))
+                           OR (report ->> 'state' = 'exited' AND CAST(report ->> 'exit_code' AS BIGINT) = 0
+                               AND EXISTS (SELECT 1 FROM service_release l WHERE l.id = release_id
+                                   AND l.spec -> 'container' -> 'restart' IS NOT NULL
+                                   AND (l.spec -> 'ports' IS NULL OR l.spec -> 'one_shot' IS NOT NULL))))
+                       FROM replica WHERE phase = 'serving' GROUP BY service_id, host_id";
             let row = |row: &Row<'_>| {
                 let (all, ready): (u32, f64) = (row.get(2)?, row.get(3)?);
                 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of rows")]

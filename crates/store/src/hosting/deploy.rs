@@ -128,7 +128,10 @@ fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Dep
     for (place, item) in new.items.iter().enumerate() {
         insert_item(db, id, place, item)?;
     }
-    let told = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
+    let mut told = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
+    for (key, detail) in entry.after.iter().filter_map(|it| it.as_object()).flatten() {
+        told[key] = detail.clone();
+    }
     audit::record(db, &entry.with(None, Some(told)))?;
     Ok(Deployment {
         id: DeploymentId(id),
@@ -190,6 +193,10 @@ fn insert_release(db: &Db<'_>, release: &Release) -> Result<(), StoreError> {
             &release.message,
             release.created_at.0,
         ))?;
+    let sql = "INSERT INTO release_blob (release_id, sha256) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+    for chunk in release.spec.container.uploads.values().flat_map(|it| &it.chunks) {
+        db.conn.prepare_cached(sql)?.execute((release.id.as_str(), chunk))?;
+    }
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
-use model::hosting::{Host, ProjectWorld, RegistryCredential, Subnet};
+use model::hosting::{Host, NetworkPlace, ProjectWorld, RegistryCredential};
 use model::service::ServiceSpec;
 use rusqlite::{Connection, Params, Row};
 
@@ -20,8 +20,8 @@ pub struct HostLoad {
     pub host: Host,
     /// How many replicas of all projects it has.
     pub replicas: usize,
-    /// The blocks of addresses that networks of all projects have on it.
-    pub subnets: Vec<Subnet>,
+    /// The networks of all projects on it, each with the name under which it can be joined.
+    pub networks: Vec<(String, NetworkPlace)>,
     /// Releases with ports that have replicas on it; empty when they were not asked for.
     pub ports: Vec<HostPorts>,
 }
@@ -55,7 +55,7 @@ impl Store {
         among: Option<Vec<HostId>>,
         ports: bool,
     ) -> Result<Vec<HostLoad>, StoreError> {
-        self.read(move |reader| match among {
+        self.read_snapshot(move |reader| match among {
             None => loads(&reader.conn, "TRUE", [], ports),
             Some(ids) => {
                 let ids = json::text(&ids, "host id")?;
@@ -67,7 +67,7 @@ impl Store {
 
     /// Those of these volumes that belong to a project, on whichever host.
     pub async fn known_volumes(&self, ids: Vec<VolumeId>) -> Result<BTreeSet<VolumeId>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let ids = json::text(&ids, "volume id")?;
             let sql = "SELECT id FROM volume_place WHERE id IN (SELECT value FROM json_each(?1))";
             let row = |row: &Row<'_>| json::parsed(row, 0, "volume id");
@@ -79,7 +79,7 @@ impl Store {
 
     /// All that the state of a host follows from.
     pub async fn host_rows(&self, id: HostId) -> Result<Option<HostRows>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let Some(host) = hosts::by_id(&reader.conn, &id)? else { return Ok(None) };
             let projects = projects::on_host(&reader.conn, &id)?;
             Ok(Some(HostRows { host, projects, registries: files::registries(&reader.conn)? }))
@@ -99,13 +99,19 @@ fn loads<P: Params + Copy>(
     let sql = format!("SELECT {columns} FROM host WHERE {} ORDER BY name", which.replace("{}", "id"));
     let found = json::rows(&mut conn.prepare_cached(&sql)?, params, hosts::host)?;
     let on_host = which.replace("{}", "host_id");
-    let sql = format!("SELECT host_id, subnet FROM network_place WHERE {on_host}");
-    let row = |row: &Row<'_>| {
-        Ok((json::parsed::<HostId>(row, 0, "host id")?, json::parsed::<Subnet>(row, 1, "subnet")?))
-    };
-    let mut subnets: BTreeMap<HostId, Vec<Subnet>> = BTreeMap::new();
-    for (host, subnet) in json::rows(&mut conn.prepare_cached(&sql)?, params, row)? {
-        subnets.entry(host).or_default().push(subnet);
+    let sql = format!(
+        "SELECT id, name, networks, volumes, created_at, version FROM project
+         WHERE id IN (SELECT project_id FROM network_place WHERE {on_host})"
+    );
+    let owners = json::rows(&mut conn.prepare_cached(&sql)?, params, projects::project)?;
+    let owners: BTreeMap<_, _> = owners.iter().map(|it| (&it.id, it)).collect();
+    let sql = format!(
+        "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE {on_host} ORDER BY id"
+    );
+    let mut networks: BTreeMap<HostId, Vec<_>> = BTreeMap::new();
+    for place in json::rows(&mut conn.prepare_cached(&sql)?, params, projects::network)? {
+        let owner = owners.get(&place.project_id).ok_or(StoreError::Corrupt("network"))?;
+        networks.entry(place.host_id.clone()).or_default().push((place.global_name(owner), place));
     }
     let which = which.replace("{}", "r.host_id");
     let sql = format!("SELECT host_id, count(*) FROM replica r WHERE {which} GROUP BY host_id");
@@ -138,7 +144,7 @@ fn loads<P: Params + Copy>(
     }
     let load = |host: Host| HostLoad {
         replicas: counts.get(&host.id).copied().unwrap_or(0),
-        subnets: subnets.remove(&host.id).unwrap_or_default(),
+        networks: networks.remove(&host.id).unwrap_or_default(),
         ports: used.remove(&host.id).unwrap_or_default(),
         host,
     };

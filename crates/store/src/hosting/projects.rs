@@ -28,12 +28,12 @@ impl Store {
     /// The project of a name or identifier with all that belongs to it.
     pub async fn project(&self, key: impl Into<String>) -> Result<Option<ProjectWorld>, StoreError> {
         let key = key.into();
-        self.read(move |reader| rows_of(&reader.conn, &key)).await
+        self.read_snapshot(move |reader| rows_of(&reader.conn, &key)).await
     }
 
     /// The text that a project was deployed from last.
     pub async fn project_source(&self, id: ProjectId) -> Result<Option<String>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = "SELECT source FROM project WHERE id = ?1";
             json::first(&mut reader.conn.prepare_cached(sql)?, [id.as_str()], |row| Ok(row.get(0)?))
         })
@@ -42,7 +42,7 @@ impl Store {
 
     /// Projects that have something on a host.
     pub async fn projects_on(&self, host: HostId) -> Result<Vec<ProjectWorld>, StoreError> {
-        self.read(move |reader| on_host(&reader.conn, &host)).await
+        self.read_snapshot(move |reader| on_host(&reader.conn, &host)).await
     }
 
     /// Projects with a deployment that is not over, or with replicas that are not where they should be: what a server
@@ -57,7 +57,7 @@ impl Store {
 
     /// The releases of a service, newest first.
     pub async fn releases(&self, service: ServiceId, limit: u32) -> Result<Vec<Release>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = format!(
                 "SELECT {RELEASE} FROM service_release WHERE service_id = ?1 ORDER BY number DESC LIMIT ?2"
             );
@@ -79,7 +79,7 @@ impl Store {
 
     /// The releases of a service that a deployment brought to its end: those that worked once.
     pub async fn good_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = "SELECT DISTINCT i.to_release FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
                        WHERE i.service_id = ?1 AND d.state = 'done' AND i.to_release IS NOT NULL";
             let mut statement = reader.conn.prepare_cached(sql)?;
@@ -95,7 +95,7 @@ impl Store {
         &self,
         service: ServiceId,
     ) -> Result<BTreeMap<ReleaseId, ReleaseId>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = "SELECT to_release, from_release FROM deployment_item
                        WHERE service_id = ?1 AND to_release IS NOT NULL ORDER BY deployment_id DESC";
             let row = |row: &Row<'_>| {
@@ -117,7 +117,7 @@ impl Store {
         before: i64,
         limit: u32,
     ) -> Result<Vec<Deployment>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = format!(
                 "SELECT {DEPLOYMENT} FROM deployment WHERE (?1 IS NULL OR project_id = ?1) AND id < ?2
                  ORDER BY id DESC LIMIT ?3"
@@ -131,7 +131,7 @@ impl Store {
 
     /// A deployment.
     pub async fn deployment(&self, id: DeploymentId) -> Result<Option<Deployment>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
             let found = json::first(&mut reader.conn.prepare_cached(&sql)?, [id.0], deployment)?;
             found.map(|it| with_items(&reader.conn, it)).transpose()
@@ -226,7 +226,7 @@ fn with_items(conn: &Connection, mut deployment: Deployment) -> Result<Deploymen
     Ok(deployment)
 }
 
-fn project(row: &Row<'_>) -> Result<Project, StoreError> {
+pub(super) fn project(row: &Row<'_>) -> Result<Project, StoreError> {
     Ok(Project {
         id: json::parsed(row, 0, "project id")?,
         name: row.get(1)?,
@@ -290,7 +290,7 @@ fn replica(row: &Row<'_>) -> Result<Replica, StoreError> {
     })
 }
 
-fn network(row: &Row<'_>) -> Result<NetworkPlace, StoreError> {
+pub(super) fn network(row: &Row<'_>) -> Result<NetworkPlace, StoreError> {
     Ok(NetworkPlace {
         id: json::parsed(row, 0, "network id")?,
         project_id: json::parsed(row, 1, "project id")?,

@@ -30,6 +30,8 @@ pub enum ProjectWrite {
     Phase(ReplicaId, Phase),
     /// A replica is another release's as well.
     Adopt(ReplicaId, ReleaseId),
+    /// A release is pinned to an image, by scope and digest, unless it has a pin in that scope.
+    PinImage(ReleaseId, String, String),
     /// A replica is gone.
     Forget(ReplicaId),
     /// A service of a deployment got somewhere, or did not.
@@ -190,6 +192,7 @@ fn apply(
             let sql = "UPDATE replica SET release_id = ?2 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute((id.as_str(), release.as_str()))?;
         }
+        ProjectWrite::PinImage(id, scope, digest) => pin_image(db, id, scope, digest)?,
         ProjectWrite::Forget(id) => {
             db.conn.prepare_cached("DELETE FROM replica WHERE id = ?1")?.execute([id.as_str()])?;
         }
@@ -291,5 +294,18 @@ fn insert_replica(db: &Db<'_>, project: &ProjectId, replica: &Replica) -> Result
             .prepare_cached("UPDATE network_place SET last_ip = ?2 WHERE id = ?1")?
             .execute((address.network_id.as_str(), address.ip.to_string()))?;
     }
+    Ok(())
+}
+
+fn pin_image(db: &Db<'_>, id: &ReleaseId, scope: &str, digest: &str) -> Result<(), StoreError> {
+    let mut select = db.conn.prepare_cached("SELECT spec FROM service_release WHERE id = $1")?;
+    let Some(mut spec) = json::first(&mut select, [id.as_str()], |row| super::projects::spec(row, 0))? else {
+        return Ok(());
+    };
+    spec.image_pins.entry(scope.to_owned()).or_insert_with(|| digest.to_owned());
+    db.conn.execute(
+        "UPDATE service_release SET spec = $1 WHERE id = $2",
+        (json::text(&spec, "release")?, id.as_str()),
+    )?;
     Ok(())
 }

@@ -16,6 +16,7 @@ const RELEASED: &[(u32, &str)] = &[
     (4, include_str!("../fixtures/schema-4.sql")),
     (5, include_str!("../fixtures/schema-5.sql")),
     (6, include_str!("../fixtures/schema-6.sql")),
+    (7, include_str!("../fixtures/schema-7.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
@@ -86,7 +87,7 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, this build knows schemas up to 6: run muster 7.1.0 or newer, or go back \
+            "the database {} has schema 99, this build knows schemas up to 7: run muster 7.1.0 or newer, or go back \
              to the copy made before the upgrade: /b/old.db",
             path.display()
         )

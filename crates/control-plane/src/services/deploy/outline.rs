@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId};
 use model::hosting::{Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace};
-use model::service::{Order, Spread};
+use model::service::{Order, Scale, ServiceSpec, Spread, bind};
 use scheduler::blocks::parted;
 use scheduler::left::{self, Left};
 use scheduler::{HostView, place, words};
@@ -69,6 +69,8 @@ pub(crate) struct Planned {
     pub(crate) hosts: Vec<String>,
     /// How its replicas are spread, in words, when it asks for that.
     pub(crate) spread: Option<String>,
+    /// Whether it has anonymous volumes, which force a stop-first update.
+    pub(crate) anonymous_volumes: bool,
 }
 
 /// What happens to a service.
@@ -109,12 +111,21 @@ impl Outline {
 impl Planned {
     /// Replicas after.
     pub(crate) fn after(&self) -> u32 {
-        self.release.as_ref().map_or(0, |release| release.spec.scale.count())
+        self.release.as_ref().map_or(0, |release| match release.spec.scale {
+            Scale::Global => u32::try_from(self.hosts.len()).unwrap_or(u32::MAX).max(1),
+            scale => scale.count(),
+        })
     }
 
     /// What several replicas with volumes have to do with each other.
     fn shared_volumes(&self) -> Option<String> {
-        let volumes: Vec<&str> = self.release.iter().flat_map(|it| it.spec.volumes()).collect();
+        let volumes: Vec<&str> = self
+            .release
+            .iter()
+            .filter(|it| it.spec.scale != Scale::Global)
+            .flat_map(|it| it.spec.volumes())
+            .filter(|it| *it != bind::UPLOAD_VOLUME)
+            .collect();
         let words =
             model::service::shared_volumes(self.after(), &volumes, self.hosts.first().map(String::as_str))?;
         Some(format!("{}: {words}", self.service.name))
@@ -137,7 +148,7 @@ impl Services {
         project.volumes.clone_from(&wish.compose.volumes);
         let world = ProjectWorld { project: project.clone(), ..rows };
         let mut planned = Vec::new();
-        for wished in in_order(&wish.compose.services) {
+        for wished in in_order(&self.with_host_ports(&world, &wish.compose.services).await?) {
             planned.push(planned_service(&world, wished, files, wish.force)?);
         }
         for service in &world.services {
@@ -199,7 +210,21 @@ impl Outline {
                 if over.is_some() {
                     chosen.truncate(comes);
                 }
+                if release.spec.scale == Scale::Global {
+                    chosen = scheduler::global::slots(world, &planned.service, release, hosts)
+                        .into_values()
+                        .flatten()
+                        .collect();
+                    names.clear();
+                }
                 let chosen: Vec<&HostView> = chosen.iter().filter_map(|id| view_of(hosts, id)).collect();
+                self.warnings.extend(super::warnings::about_hosts(
+                    world,
+                    &planned.service,
+                    release,
+                    hosts,
+                    &chosen,
+                ));
                 self.warnings.extend(begun(world, planned, release, hosts, &chosen));
                 let all = chosen.iter().copied().cycle();
                 let all: Vec<&HostView> = all.take(if chosen.is_empty() { 0 } else { comes }).collect();
@@ -211,6 +236,7 @@ impl Outline {
                 names.extend(chosen.iter().map(|view| view.host.name.clone()));
                 planned.spread = over.map(|over| spread_words(over, world, planned, release, hosts, &chosen));
             }
+            planned.anonymous_volumes = scheduler::anonymous::in_use(world, &planned.service);
             used.extend(names.iter().cloned());
             planned.hosts = names.into_iter().collect();
             self.warnings.extend(planned.shared_volumes().filter(|_| grows));
@@ -336,16 +362,23 @@ fn planned_service(
     let mut release = new_release(&service.id, wished.spec.clone(), used, now)?;
     let parted = parted(world, &service.id);
     let current = service.current.as_ref().and_then(|id| world.releases.get(id));
-    if force || parted.is_some() {
+    // As `docker compose up` starts what has stopped, deploying the same files replaces what has failed.
+    let same = current.is_some_and(|it| it.container_hash.starts_with(&release.container_hash));
+    let failed = same && has_failed(world, &service);
+    if force || failed || parted.is_some() {
         release.container_hash = format!("{}-{}", release.container_hash, release.id);
     } else if let Some(current) = current.filter(|it| is_anew(&it.container_hash, &release.container_hash)) {
         release.container_hash.clone_from(&current.container_hash);
     }
-    let before = current.map_or(0, |it| it.spec.scale.count());
+    if let Some(current) = current.filter(|it| it.container_hash == release.container_hash) {
+        release.spec.image_pins.clone_from(&current.spec.image_pins);
+    }
+    let before = current.map_or(0, |it| world.replica_count(it));
     let (change, mut changes) = match current {
         None => (Change::New, Vec::new()),
         Some(current) => compared(current, &release, force),
     };
+    changes.extend(failed.then(|| "all replicas have failed and are replaced".to_owned()));
     changes.extend(parted.map(|name| format!("into the network {name}, which it stands apart from")));
     // A deployment that is on its way, or went back, may have left something else than the current release says.
     let under_way =
@@ -363,7 +396,17 @@ fn planned_service(
         before,
         hosts: Vec::new(),
         spread: None,
+        anonymous_volumes: false,
     })
+}
+
+/// Whether a service has replicas and all of them have crashed or cannot start.
+fn has_failed(world: &ProjectWorld, service: &Service) -> bool {
+    use host_proto::report::ReplicaState::{Exited, Failed, Restarting};
+    let mut replicas = world.replicas_of(&service.id).filter(|it| it.stays()).peekable();
+    world.deployment.is_none()
+        && replicas.peek().is_some()
+        && replicas.all(|it| matches!(it.state(), Exited | Failed | Restarting) && !world.is_completed(it))
 }
 
 /// Whether a hash is that of a release which says the same and was only made anew.
@@ -384,7 +427,9 @@ pub(super) fn compared(current: &Release, next: &Release, force: bool) -> (Chang
     }
     let change = if current.container_hash != next.container_hash {
         Change::Changed
-    } else if current.spec != next.spec {
+    } else if current.spec
+        != (ServiceSpec { image_pins: current.spec.image_pins.clone(), ..next.spec.clone() })
+    {
         Change::Scaled
     } else {
         Change::Unchanged
@@ -420,6 +465,7 @@ fn going(world: &ProjectWorld, service: &Service) -> Planned {
         before: u32::try_from(running).unwrap_or(u32::MAX),
         hosts: Vec::new(),
         spread: None,
+        anonymous_volumes: false,
     }
 }
 
@@ -430,7 +476,9 @@ pub(crate) fn update_words(planned: &Planned) -> String {
         (Change::New, _) => "starts".to_owned(),
         (Change::Unchanged, _) => "stays as it is".to_owned(),
         (Change::Scaled, _) => "its replicas stay".to_owned(),
-        (_, Order::StartFirst) => "one replica at a time, the new one first".to_owned(),
-        (_, Order::StopFirst) => "one replica at a time, the old one stops first".to_owned(),
+        (_, Order::StartFirst) if !planned.anonymous_volumes => {
+            "one replica at a time, the new one first".to_owned()
+        }
+        _ => "one replica at a time, the old one stops first".to_owned(),
     }
 }

@@ -22,7 +22,7 @@ fn told(planned: &Planned) -> PlannedService {
     PlannedService {
         name: planned.service.name.clone(),
         change: planned.change.as_str().to_owned(),
-        changes: planned.changes.iter().chain(&planned.spread).cloned().collect(),
+        changes: details(planned),
         replicas_before: planned.before,
         replicas_after: planned.after(),
         update: update_words(planned),
@@ -50,6 +50,18 @@ fn lines(planned: &Planned) -> Vec<String> {
             )
         }
     };
-    let more = planned.changes.iter().chain(&planned.spread).map(|line| format!("    {line}"));
+    let more = details(planned).into_iter().map(|line| format!("    {line}"));
     std::iter::once(first).chain(more).collect()
+}
+
+/// What changes about a service, then its relative bind mounts and its host access.
+fn details(planned: &Planned) -> Vec<String> {
+    let mut lines: Vec<String> = planned.changes.iter().chain(&planned.spread).cloned().collect();
+    if let Some(release) = planned.release.as_ref().filter(|_| planned.change != Change::Unchanged) {
+        let spec = &release.spec;
+        lines.extend(super::binds::describe(&spec.container));
+        lines
+            .extend(spec.host_access.then(|| format!("host access: {}", super::host_access::describe(spec))));
+    }
+    lines
 }

@@ -44,9 +44,26 @@ impl Services {
                 ),
             })
         })?;
-        let (change, changes) = current.map_or((Change::New, Vec::new()), |it| compared(it, &target, false));
+        // Equal hashes would keep the running containers although the tag has moved since.
+        let pins = &target.spec.image_pins;
+        let retagged = current.filter(|it| {
+            it.spec.container.image == target.spec.container.image
+                && pins.iter().any(|(scope, pin)| it.spec.image_pins.get(scope) != Some(pin))
+        });
+        let note = retagged.map(|_| {
+            format!("image {} as it was in release {}", target.spec.container.image.short(), target.number)
+        });
+        let is_copy = retagged.is_some_and(|it| it.container_hash == target.container_hash);
+        let mut target = target;
+        if is_copy {
+            target = new_release(&service.id, target.spec, target.files, clock::now())?;
+            target.container_hash = format!("{}-{}", target.container_hash, target.id);
+        }
+        let (change, mut changes) =
+            current.map_or((Change::New, Vec::new()), |it| compared(it, &target, false));
+        changes.extend(note);
         let disagrees = disagreement(&world, &service, &target);
-        let planned = planned(&world, &service, Some(target), false, (change, changes));
+        let planned = planned(&world, &service, Some(target), is_copy, (change, changes));
         let mut outline = self.outlined(world, vec![planned]).await?;
         outline.refusals.extend(disagrees);
         Ok(outline)
@@ -73,7 +90,19 @@ impl Services {
                 service.name
             )));
         }
+        if count > 1 && current.spec.container.networks.iter().any(|it| it.ipv4_address.is_some()) {
+            return Err(DeployError::Input(format!(
+                "{} has a fixed ipv4_address, which only one replica can use",
+                service.name
+            )));
+        }
         let scale = match current.spec.scale {
+            Scale::Global => {
+                return Err(DeployError::Input(format!(
+                    "{} runs once on every host; change deploy.mode to scale it",
+                    service.name
+                )));
+            }
             Scale::Singleton if count == 1 => Scale::Singleton,
             Scale::Singleton | Scale::Replicas { .. } => Scale::Replicas { count },
         };
@@ -234,5 +263,6 @@ fn planned(
         before: current.map_or(0, |it| it.spec.scale.count()),
         hosts: Vec::new(),
         spread: None,
+        anonymous_volumes: false,
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
 
 use bollard::models::{
-    HostConfig, HostConfigLogConfig, Mount, MountBindOptions, MountBindOptionsPropagationEnum,
-    MountTmpfsOptions, MountType, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
+    HostConfig, HostConfigLogConfig, Mount, MountBindOptions, MountTmpfsOptions, MountType,
+    MountVolumeOptions, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
 use host_proto::DesiredState;
 use host_proto::desired::{self, MountSource, ReplicaSpec, Resources, Volume, VolumeKind};
@@ -20,7 +20,12 @@ pub(super) fn config(
     spec: &ReplicaSpec,
     networks: &Networks<'_>,
 ) -> Result<HostConfig, String> {
-    let mounts = spec.mounts.iter().map(|one| mount(options, desired, one)).collect::<Result<Vec<_>, _>>()?;
+    let host_access = spec.host_access && options.permits_host_access();
+    let mounts = spec
+        .mounts
+        .iter()
+        .map(|one| mount(options, desired, one, host_access))
+        .collect::<Result<Vec<_>, _>>()?;
     let security = &spec.security;
     let names = Names::of(desired, networks);
     let network_mode =
@@ -114,7 +119,12 @@ fn log(logging: &desired::Logging) -> HostConfigLogConfig {
     HostConfigLogConfig { typ: Some("local".to_owned()), config: Some(config) }
 }
 
-fn mount(options: &EngineOptions, desired: &DesiredState, mount: &desired::Mount) -> Result<Mount, String> {
+fn mount(
+    options: &EngineOptions,
+    desired: &DesiredState,
+    mount: &desired::Mount,
+    host_access: bool,
+) -> Result<Mount, String> {
     let base =
         Mount { target: Some(mount.target.clone()), read_only: Some(mount.read_only), ..Mount::default() };
     Ok(match &mount.source {
@@ -122,8 +132,14 @@ fn mount(options: &EngineOptions, desired: &DesiredState, mount: &desired::Mount
             let volume =
                 desired.volume(volume_id).ok_or_else(|| format!("there is no volume {volume_id}"))?;
             // Again at each container: what a path leads to may be another thing than when the volume was made.
-            volume_options(options, volume)?;
-            Mount { typ: Some(MountType::VOLUME), source: Some(volume.name.clone()), ..base }
+            volume_options(options, volume, host_access)?;
+            let (no_copy, subpath) = (Some(mount.options.no_copy), mount.options.subpath.clone());
+            let volume_options = (!mount.options.is_empty()).then(|| MountVolumeOptions {
+                no_copy,
+                subpath,
+                ..MountVolumeOptions::default()
+            });
+            Mount { typ: Some(MountType::VOLUME), source: Some(volume.name.clone()), volume_options, ..base }
         }
         MountSource::File { file_id } => {
             let file = desired.file(file_id).ok_or_else(|| format!("there is no file {file_id}"))?;
@@ -131,30 +147,68 @@ fn mount(options: &EngineOptions, desired: &DesiredState, mount: &desired::Mount
             Mount { read_only: Some(true), ..bind(base, place) }
         }
         MountSource::Tmpfs { size_bytes } => {
-            let tmpfs =
-                MountTmpfsOptions { size_bytes: size_bytes.map(signed), ..MountTmpfsOptions::default() };
+            let tmpfs = MountTmpfsOptions {
+                size_bytes: size_bytes.map(signed),
+                mode: mount.options.mode.map(i64::from),
+                ..MountTmpfsOptions::default()
+            };
             Mount { typ: Some(MountType::TMPFS), tmpfs_options: Some(tmpfs), ..base }
         }
-        MountSource::HostPath { path } => bind(base, allowed_path(&options.allow_host_paths, path)?),
+        MountSource::HostPath { path } => {
+            let propagation = mount.options.propagation.as_deref();
+            if propagation.is_some_and(|it| it.ends_with("shared")) && !host_access {
+                return Err(format!("shared propagation of {path} needs host access"));
+            }
+            let propagation = propagation.map(str::parse).transpose()?;
+            let bind_options =
+                propagation.map(|_| MountBindOptions { propagation, ..MountBindOptions::default() });
+            Mount { bind_options, ..bind(base, host_path(options, mount, path, host_access)?) }
+        }
     })
 }
 
-/// A path of the host, without the mounts below it coming or going later.
+/// The engine chooses the propagation: private, except for a source that contains its own data directory.
 fn bind(base: Mount, source: String) -> Mount {
-    let private = MountBindOptions {
-        propagation: Some(MountBindOptionsPropagationEnum::RPRIVATE),
-        ..MountBindOptions::default()
+    Mount { typ: Some(MountType::BIND), source: Some(source), ..base }
+}
+
+/// The source of a bind mount, created if it is missing and the mount asks for that.
+fn host_path(
+    options: &EngineOptions,
+    mount: &desired::Mount,
+    path: &str,
+    host_access: bool,
+) -> Result<String, String> {
+    if desired::is_time_zone(path, mount.read_only) {
+        // Many distributions have no /etc/timezone, and a directory in its place would harm the host.
+        return Ok(if Path::new(path).exists() { path } else { "/dev/null" }.to_owned());
+    }
+    let check = |path: &str| {
+        if host_access { Ok(path.to_owned()) } else { allowed_path(&options.allow_host_paths, path) }
     };
-    Mount { typ: Some(MountType::BIND), source: Some(source), bind_options: Some(private), ..base }
+    let existing = Path::new(path).ancestors().find(|it| it.exists()).and_then(Path::to_str);
+    if mount.options.create
+        && !path.split('/').any(|part| part == "..")
+        && existing.is_some_and(|it| it != path && check(it).is_ok())
+    {
+        std::fs::create_dir_all(path)
+            .map_err(|error| format!("cannot create {path} on this host: {error}"))?;
+    }
+    check(path)
 }
 
 /// The options of a volume as the engine is given them: a path of the host is what it leads to, and has to be allowed.
 pub(in crate::docker) fn volume_options(
     options: &EngineOptions,
     volume: &Volume,
+    host_access: bool,
 ) -> Result<BTreeMap<String, String>, String> {
     let mut given = volume.options.clone();
     match volume.kind() {
+        _ if host_access => {}
+        _ if volume.driver != "local" => {
+            return Err(format!("volume driver {} needs host access", volume.driver));
+        }
         VolumeKind::HostPath(path) => {
             given.insert("device".to_owned(), allowed_path(&options.allow_host_paths, path)?);
         }

@@ -1,11 +1,12 @@
 //! `muster deploy` and `muster diff`: what Compose files would do, and doing it.
 
-use api::services::{Deploy, Plan};
+use api::services::Plan;
+use api::uploads::DeployRequest;
 use api::{Client, ClientError};
 
 use super::sources::{self, Sources, wrong};
-use super::{deployments, limit};
-use crate::cli::{DeployArgs, DiffArgs, Format, Global};
+use super::{deployments, limit, uploads};
+use crate::cli::{ComposeArgs, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
 use crate::context::client;
@@ -26,8 +27,8 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
     let format = args.output.format;
     let limit = limit(&args.attending)?;
     let client = client(&args.connection, global)?;
-    let Sources { project, deploy } = sources::read(&args.compose)?;
-    let deploy = Deploy { message: args.message.unwrap_or_default(), ..deploy };
+    let (project, mut deploy, blobs) = request(&args.compose)?;
+    deploy.message = args.message.unwrap_or_default();
     let plan = planned(&client, &project, &deploy).await?;
     if !plan.refusals.is_empty() {
         if args.consent.dry_run {
@@ -35,25 +36,53 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
         }
         return Err(refused(&plan));
     }
+    if plan.services.iter().all(|service| service.change == "unchanged") && !args.consent.dry_run {
+        require_working(&client, &project).await?;
+    }
     if !agree_as(args.consent, format, &plan, &text(&plan))? {
         return Ok(());
     }
-    let begun = client.deploy(&project, &deploy).await.map_err(of_files)?;
+    uploads::send(&client, blobs).await?;
+    let begun = client.deploy_request(&project, &deploy).await.map_err(of_files)?;
     let nothing = format!("project/{} is as its files say: nothing to do", safe(&project));
     deployments::finish(&client, format, begun, &nothing, limit).await
 }
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let Sources { project, deploy } = sources::read(&args.compose)?;
+    let (project, deploy, _) = request(&args.compose)?;
     let plan = planned(&client, &project, &deploy).await?;
     show(args.output.format, &plan)?;
     if plan.refusals.is_empty() { Ok(()) } else { Err(refused(&plan)) }
 }
 
+/// The project's name, the request, and the blobs that it refers to.
+fn request(args: &ComposeArgs) -> Result<(String, DeployRequest, uploads::Blobs), Failure> {
+    let Sources { project, deploy, directory, binds } = sources::read(args)?;
+    let (uploads, blobs) = uploads::pack(&directory, &binds, &args.no_upload)?;
+    let mut request = DeployRequest::from(deploy);
+    (request.uploads, request.allow_host_access) = (uploads, args.allow_host_access);
+    Ok((project, request, blobs))
+}
+
+/// Unchanged files are no success while a service of theirs is down.
+async fn require_working(client: &Client, project: &str) -> Result<(), Failure> {
+    let services = client.project(project).await?.services;
+    let down = services.iter().filter(|it| matches!(it.state.as_str(), "failed" | "stranded"));
+    let down: Vec<String> = down.map(|it| format!("{} is {}", it.name, it.state)).collect();
+    if down.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Kind::Conflict,
+        safe(&format!("project/{project} is unchanged, but {}", down.join(", "))),
+    )
+    .hint(safe(&format!("See why with muster projects show {project}. --force replaces the replicas."))))
+}
+
 /// The server's plan; its warnings are told beside it.
-async fn planned(client: &Client, project: &str, deploy: &Deploy) -> Result<Plan, Failure> {
-    let plan = client.plan(project, deploy).await.map_err(of_files)?;
+async fn planned(client: &Client, project: &str, deploy: &DeployRequest) -> Result<Plan, Failure> {
+    let plan = client.plan_request(project, deploy).await.map_err(of_files)?;
     plan.warnings.iter().for_each(|warning| {
         // Those about a place in a file have the word already.
         match warning.contains(": warning: ") {
@@ -84,7 +113,8 @@ fn text(plan: &Plan) -> String {
 }
 
 fn refused(plan: &Plan) -> Failure {
-    let reasons: Vec<_> = plan.refusals.iter().map(|reason| safe(reason)).collect();
+    let reasons: Vec<_> =
+        plan.refusals.iter().map(|reason| reason.lines().map(safe).collect::<Vec<_>>().join("\n")).collect();
     Failure::new(
         Kind::Conflict,
         format!("{} cannot be deployed: {}", safe(&plan.project), reasons.join("; ")),

@@ -1,0 +1,93 @@
+//! /api/v1/blobs, and deploy requests that refer to blobs.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::services::{Deploy, TextFile};
+
+/// Body of `POST /projects/{project}/deployments` and of `…/plan`: Compose files and what they refer to.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Deploy)]
+#[non_exhaustive]
+pub struct DeployRequest {
+    /// Compose files, each over those before it.
+    pub files: Vec<TextFile>,
+    /// Values of the variables that the files use.
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// Profiles that are on.
+    #[serde(default)]
+    pub profiles: Vec<String>,
+    /// Texts of the files that `env_file:` names, by path.
+    #[serde(default)]
+    pub env_files: BTreeMap<String, String>,
+    /// Contents of the files that `secrets:` names, by path, in base64.
+    #[serde(default)]
+    pub secret_files: BTreeMap<String, String>,
+    /// Contents of the files that `configs:` names, by path, in base64.
+    #[serde(default)]
+    pub config_files: BTreeMap<String, String>,
+    /// Why.
+    #[serde(default)]
+    pub message: String,
+    /// Deploy replicas anew although nothing about them changed.
+    #[serde(default)]
+    pub force: bool,
+    /// Content of relative bind mounts, by path such as `./nginx.conf`. A path without an entry is a persistent
+    /// directory on the host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub uploads: BTreeMap<String, Upload>,
+    /// Allow absolute bind mounts, `privileged` and other host access, on hosts that permit it. Audited.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_host_access: bool,
+}
+
+impl From<Deploy> for DeployRequest {
+    fn from(deploy: Deploy) -> Self {
+        let Deploy { files, variables, profiles, env_files, secret_files, config_files, message, force } =
+            deploy;
+        Self {
+            files,
+            variables,
+            profiles,
+            env_files,
+            secret_files,
+            config_files,
+            message,
+            force,
+            ..Self::default()
+        }
+    }
+}
+
+impl std::fmt::Debug for DeployRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DeployRequest").field("files", &self.files.len()).finish_non_exhaustive()
+    }
+}
+
+/// A file or directory as a tar archive whose one top-level entry is `root`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Upload {
+    /// SHA-256 of the blobs that form the archive, in order; at most 128.
+    pub chunks: Vec<String>,
+    /// How many files and symbolic links it has.
+    pub files: u64,
+    /// Their total size.
+    pub size_bytes: u64,
+    /// Whether it is one text file, which two replicas can share during an update.
+    #[serde(default)]
+    pub text_file: bool,
+}
+
+/// Body and answer of `POST /blobs/missing`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BlobList {
+    /// SHA-256 of each blob, in lowercase hexadecimal.
+    pub items: Vec<String>,
+}

@@ -1,0 +1,45 @@
+//! Plan warnings about the hosts that a release would run on.
+
+use model::hosting::{ProjectWorld, Release, Service};
+use scheduler::blocks::known_place;
+use scheduler::place::matches_placement;
+use scheduler::{HostView, anonymous};
+
+/// What would differ from the user's expectation on the `chosen` hosts.
+pub(super) fn about_hosts(
+    world: &ProjectWorld,
+    service: &Service,
+    release: &Release,
+    hosts: &[HostView],
+    chosen: &[&HostView],
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for view in chosen {
+        let host = &view.host.name;
+        let outdated = view.host.facts.docker.as_ref().is_some_and(|it| it.host_access.is_none());
+        if outdated && !release.spec.container.engine.is_empty() {
+            warnings.push(format!(
+                "the agent on {host} ignores some container options; upgrade it and deploy with --force"
+            ));
+        }
+        for network in release.spec.shared.networks.iter().filter(|it| it.external) {
+            let name = network.global_name(&world.project.name);
+            if !view.blocks.shared.contains_key(&name)
+                && known_place(world, &view.host.id, &network.name).is_none()
+            {
+                warnings.push(format!(
+                    "external network {name} is created on {host}; only Muster projects can share it"
+                ));
+            }
+        }
+    }
+    for home in world.replicas_of(&service.id).filter_map(|it| anonymous::home(world, service, it.number)) {
+        let left = hosts.iter().filter(|view| view.host.id == *home && !matches_placement(release, view));
+        warnings.extend(left.map(|view| {
+            format!("its anonymous volumes stay on {}; it starts with empty ones", view.host.name)
+        }));
+    }
+    warnings.sort();
+    warnings.dedup();
+    warnings.into_iter().map(|text| format!("{}: {text}", service.name)).collect()
+}

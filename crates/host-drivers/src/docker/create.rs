@@ -1,0 +1,131 @@
+//! The parts of a create request that depend on what the engine has: the image, and existing volumes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bollard::models::{ContainerCreateBody, Mount, MountType};
+use host_proto::DesiredState;
+use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
+use reconcile::Trouble;
+
+use super::trouble::{refused, within};
+use super::{ApiVersion, Engine, spec};
+
+const LIMIT: Duration = Duration::from_secs(30);
+/// Entrypoints that refuse to run unless they are process 1: s6-overlay and systemd.
+const INIT_SYSTEMS: [&str; 3] = ["init", "s6-init", "systemd"];
+
+impl Engine {
+    /// Where the files of a volume are on the host.
+    pub async fn mountpoint(&self, name: &str) -> Result<PathBuf, Trouble> {
+        Ok(within(LIMIT, "inspect volume", self.docker.inspect_volume(name)).await?.mountpoint.into())
+    }
+
+    /// Mounts inherited anonymous volumes, and leaves process 1 to an image with its own init system.
+    pub(super) async fn adapt_to_image(
+        &self,
+        spec: &ReplicaSpec,
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), Trouble> {
+        let call = self.docker.inspect_image(body.image.as_deref().unwrap_or_default());
+        let image = within(LIMIT, "inspect image", call).await?.config.unwrap_or_default();
+        let host = body.host_config.get_or_insert_default();
+        let mut programs = [
+            spec.entrypoint.as_ref().or(image.entrypoint.as_ref()),
+            spec.command.as_ref().or(image.cmd.as_ref()),
+        ]
+        .into_iter()
+        .flatten()
+        .flatten();
+        if programs
+            .next()
+            .is_some_and(|program| INIT_SYSTEMS.iter().any(|it| Path::new(program).ends_with(it)))
+        {
+            host.init = Some(false);
+        }
+        for (target, name) in spec.inherited_volumes.iter().filter(|(_, name)| is_sha256(name)) {
+            let is_target = |path: &String| Path::new("/").join(path) == Path::new("/").join(target);
+            let declared = image.volumes.iter().chain(&body.volumes).flatten().any(is_target);
+            let tmpfs = host.tmpfs.iter().flat_map(|it| it.keys());
+            if declared && !spec.mounts.iter().map(|it| &it.target).chain(tmpfs).any(is_target) {
+                host.mounts.get_or_insert_default().push(Mount {
+                    typ: Some(MountType::VOLUME),
+                    source: Some(name.clone()),
+                    target: Some(target.clone()),
+                    ..Mount::default()
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks volumes that we may not have created, and turns subpaths into bind mounts on engines without them.
+    pub(super) async fn resolve_volumes(
+        &self,
+        desired: &DesiredState,
+        spec: &ReplicaSpec,
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), Trouble> {
+        let requests = body.host_config.iter_mut().flat_map(|it| it.mounts.iter_mut().flatten());
+        for (mount, request) in spec.mounts.iter().zip(requests) {
+            let MountSource::Volume { volume_id } = &mount.source else { continue };
+            let Some(volume) = desired.volume(volume_id) else { continue };
+            if volume.origin.is_some() {
+                self.check_existing(volume, spec).await?;
+            }
+            if let Some(subpath) =
+                mount.options.subpath.as_ref().filter(|_| self.api < ApiVersion::VOLUME_SUBPATH)
+            {
+                request.source = Some(self.bind_source(volume, subpath).await?);
+                (request.typ, request.volume_options) = (Some(MountType::BIND), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// A volume that somebody else created can be a host path under another name.
+    async fn check_existing(&self, volume: &Volume, spec: &ReplicaSpec) -> Result<(), Trouble> {
+        let name = &volume.name;
+        let what = format!("external volume {name} (create it with: docker volume create {name})");
+        let found = within(LIMIT, &what, self.docker.inspect_volume(name)).await?;
+        let actual =
+            Volume { driver: found.driver, options: found.options.into_iter().collect(), ..volume.clone() };
+        let host_access = spec.host_access && self.options.permits_host_access();
+        if found.labels.contains_key(super::labels::VOLUME) && name.starts_with("muster-") && !host_access {
+            return Err(refused(format!(
+                "volume {name} is private to a project; share a volume by giving it a name:"
+            )));
+        }
+        spec::volume_options(&self.options, &actual, self.options.permits_host_access())
+            .map(drop)
+            .map_err(refused)
+    }
+
+    /// The engine follows symbolic links in a bind source at every start. A container that can write to a parent of the
+    /// source could therefore point it anywhere on the host.
+    async fn bind_source(&self, volume: &Volume, subpath: &str) -> Result<String, Trouble> {
+        let mut writable = volume.uploads.iter().filter(|it| it.writable);
+        let nested = writable.any(|outer| {
+            volume
+                .uploads
+                .iter()
+                .any(|it| it.path != outer.path && Path::new(&it.path).starts_with(&outer.path))
+        });
+        if volume.uploads.is_empty() {
+            return Err(refused("volume.subpath needs Docker 26 or newer".to_owned()));
+        }
+        if nested && !self.options.permits_host_access() {
+            return Err(refused("a relative bind mount inside a writable one needs Docker 26 or newer; upgrade Docker, mount the outer \
+                 one :ro, or run on this host: sudo muster agent host-access allow".to_owned()));
+        }
+        let root = self.mountpoint(&volume.name).await?;
+        let path = root.canonicalize().unwrap_or(root).join(subpath.trim_start_matches('/'));
+        match path.canonicalize() {
+            Ok(real) if real == path => Ok(real.to_string_lossy().into_owned()),
+            Ok(_) => {
+                Err(refused(format!("{} is behind a symbolic link; mount the link's target", path.display())))
+            }
+            Err(error) => Err(refused(format!("{}: {error}", path.display()))),
+        }
+    }
+}

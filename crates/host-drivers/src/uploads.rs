@@ -1,0 +1,74 @@
+//! Keeps uploaded files in volumes: downloads their blobs, then merges the archives with what containers wrote.
+
+mod merge;
+mod tree;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures_util::future::BoxFuture;
+use host_proto::DesiredState;
+use host_proto::id::VolumeId;
+use reconcile::uploads::Synced;
+use reconcile::{Trouble, TroubleKind};
+
+use crate::docker::Engine;
+
+/// Where blobs come from.
+pub trait BlobSource: std::fmt::Debug + Send + Sync {
+    /// The blob with this SHA-256. The caller verifies it.
+    fn fetch<'a>(&'a self, sha256: &'a str) -> BoxFuture<'a, io::Result<Vec<u8>>>;
+}
+
+/// The driver. Clones share what they know. The default one can download nothing.
+#[derive(Debug, Clone, Default)]
+pub struct Uploads {
+    source: Option<Arc<dyn BlobSource>>,
+    synced: Arc<Mutex<BTreeMap<VolumeId, Synced>>>,
+}
+
+impl Uploads {
+    /// A driver that downloads from `source`.
+    pub fn new(source: Arc<dyn BlobSource>) -> Self {
+        Self { source: Some(source), synced: Arc::default() }
+    }
+
+    pub(crate) fn observe(&self, desired: &DesiredState) -> BTreeMap<VolumeId, Synced> {
+        let mut synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner);
+        synced.retain(|id, _| desired.volume(id).is_some());
+        synced.clone()
+    }
+
+    pub(crate) async fn sync(
+        &self,
+        engine: &Engine,
+        desired: &DesiredState,
+        id: &VolumeId,
+    ) -> Result<(), Trouble> {
+        let Some(volume) = desired.volume(id) else { return Ok(()) };
+        // A sync that fails halfway has undone the one before it.
+        self.synced.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        let root = engine.mountpoint(&volume.name).await?;
+        let (source, uploads, runtime) =
+            (self.source.clone(), volume.uploads.clone(), tokio::runtime::Handle::current());
+        let fetch = move |sha256: &str| match &source {
+            Some(source) => runtime.block_on(source.fetch(sha256)),
+            None => Err(io::ErrorKind::NotConnected.into()),
+        };
+        let kept = tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch)).await;
+        let kept = kept.unwrap_or_else(|error| Err(error.into()));
+        let kept = kept.map_err(|error| Trouble {
+            text: format!("sync uploaded files: {error}"),
+            kind: TroubleKind::Retry,
+        })?;
+        self.synced
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(id.clone(), Synced::new(desired, volume, kept));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! Anonymous volumes, such as an image's `VOLUME`. The engine creates them and the host reports them. Each is recorded
+//! as a project volume named `<service>-<number>:<mount point>` and passed to the next replica of that number.
+
+use std::collections::BTreeMap;
+
+use host_proto::id::HostId;
+use model::hosting::{ProjectWorld, Replica, Service, VolumePlace};
+use model::service::{VolumeOrigin, VolumeSpec};
+
+/// The recorded volumes of a replica number, with their mount points.
+fn recorded<'a>(
+    world: &'a ProjectWorld,
+    service: &Service,
+    number: u32,
+) -> impl Iterator<Item = (&'a str, &'a VolumePlace)> + use<'a> {
+    let prefix = format!("{}-{number}:", service.name);
+    world
+        .volumes
+        .iter()
+        .filter(|it| !it.doomed)
+        .filter_map(move |it| Some((it.spec.name.strip_prefix(&prefix)?, it)))
+}
+
+/// Engine names of the volumes that a replica inherits, by mount point.
+pub(crate) fn inherited(
+    world: &ProjectWorld,
+    service: &Service,
+    replica: &Replica,
+) -> BTreeMap<String, String> {
+    recorded(world, service, replica.number)
+        .filter(|(_, place)| place.host_id == replica.host_id)
+        .filter_map(|(target, place)| Some((target.to_owned(), place.spec.engine_name.clone()?.1)))
+        .collect()
+}
+
+/// Volumes that a replica reports and that are not recorded.
+pub(crate) fn unrecorded(world: &ProjectWorld, service: &Service, replica: &Replica) -> Vec<VolumeSpec> {
+    let reported = replica.report.iter().flat_map(|it| &it.anonymous_volumes);
+    let specs = reported.map(|(target, name)| VolumeSpec {
+        name: format!("{}-{}:{target}", service.name, replica.number),
+        engine_name: Some((VolumeOrigin::Anonymous, name.clone())),
+        ..VolumeSpec::default()
+    });
+    let is_recorded = |spec: &VolumeSpec| {
+        let mut here = world.volumes.iter().filter(|it| it.host_id == replica.host_id);
+        here.any(|it| it.spec == *spec || (it.spec.name == spec.name && !it.doomed))
+    };
+    specs.filter(|spec| !is_recorded(spec)).collect()
+}
+
+/// The host that has the anonymous volumes of a replica number.
+pub fn home<'a>(world: &'a ProjectWorld, service: &'a Service, number: u32) -> Option<&'a HostId> {
+    let running = world.replicas_of(&service.id).find(|it| it.number == number && it.stays() && it.is_made());
+    match running {
+        Some(replica) => has_volumes(replica).then_some(&replica.host_id),
+        None => {
+            recorded(world, service, number).max_by_key(|(_, it)| it.created_at).map(|(_, it)| &it.host_id)
+        }
+    }
+}
+
+/// Whether a replica of a service has one. It must then stop before its successor starts.
+pub fn in_use(world: &ProjectWorld, service: &Service) -> bool {
+    // A host reports no volumes for a replica that it is removing.
+    let had_volumes = |it: &Replica| !it.stays() && recorded(world, service, it.number).next().is_some();
+    world.replicas_of(&service.id).any(|it| has_volumes(it) || had_volumes(it))
+}
+
+/// Whether a replica has this volume mounted.
+pub fn is_mounted(world: &ProjectWorld, volume: &VolumeSpec) -> bool {
+    let mut names =
+        world.replicas.iter().flat_map(|it| &it.report).flat_map(|it| it.anonymous_volumes.values());
+    volume.engine_name.as_ref().is_some_and(|(_, name)| names.any(|it| it == name))
+}
+
+fn has_volumes(replica: &Replica) -> bool {
+    replica.report.as_ref().is_some_and(|it| !it.anonymous_volumes.is_empty())
+}
