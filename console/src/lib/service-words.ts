@@ -11,7 +11,7 @@ export const fullName = (service: Pick<Service, 'project' | 'name'>): string => 
 
 /** Whether it is as it should be; a service that should have no replica is, too. */
 export function isAsMeant(service: Pick<Service, 'state'>): boolean {
-  return ['healthy', 'running', 'stopped'].includes(service.state);
+  return ['healthy', 'running', 'completed', 'stopped'].includes(service.state);
 }
 
 /** How a service is, after its name: "is being updated". */

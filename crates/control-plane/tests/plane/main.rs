@@ -8,6 +8,7 @@ mod api_errors;
 mod archive;
 mod audit;
 mod blocks;
+mod compose;
 mod configs;
 mod console;
 mod enrolment;

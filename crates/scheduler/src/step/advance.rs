@@ -286,7 +286,12 @@ impl Look<'_> {
             let wanted = self.world.wanted(service);
             wanted.release?;
             // An old migration may fail on a newer schema. That must not keep the old release from coming back.
-            if dependency.condition == Condition::Completed && !self.is_deployed() {
+            let rolling_back = self
+                .world
+                .deployment
+                .as_ref()
+                .is_some_and(|it| it.state == model::hosting::DeploymentState::RollingBack);
+            if dependency.condition == Condition::Completed && rolling_back {
                 return None;
             }
             let hash = |replica: &&Replica| {
