@@ -16,7 +16,6 @@ fuzz_target!(|texts: (&str, &str)| {
     let profiles = ["*".to_owned()];
     let input =
         Input { files: used, env: &env, profiles: &profiles, project: Some("p"), env_files: &env_files };
-    let _ = compose::variables(first);
     let listed = compose::references(&input);
     match compose::parse(&input) {
         Ok(project) => {

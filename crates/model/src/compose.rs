@@ -16,13 +16,16 @@ pub mod dotenv;
 mod environment;
 mod extends;
 mod files;
+pub(crate) mod go_yaml;
 mod health;
+mod include;
 mod interpolate;
 mod keys;
 mod merge;
 mod mounts;
 mod muster;
 mod networks;
+mod origin;
 mod ports;
 mod problem;
 mod process;
@@ -35,12 +38,13 @@ mod walk;
 mod whole;
 
 pub use problem::{Problem, Severity};
-pub use read::variables;
 
 /// The longest text of a file, in bytes.
 pub const MAX_TEXT: usize = 1 << 20;
 /// The most files of a project.
 pub const MAX_FILES: usize = 16;
+/// The most files of a project with those that `include` and `extends` name.
+const MAX_LOADED: u16 = 512;
 /// The most services of a project.
 pub const MAX_SERVICES: usize = 200;
 /// The most published ports of a service.
@@ -66,6 +70,15 @@ impl Lookup for HashMap<String, String> {
     }
 }
 
+/// Looks a name up in the first source, then in the second.
+pub struct Fallback<'a>(pub &'a dyn Lookup, pub &'a dyn Lookup);
+
+impl Lookup for Fallback<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        self.0.get(name).or_else(|| self.1.get(name))
+    }
+}
+
 /// A Compose file.
 #[derive(Debug, Clone, Copy)]
 pub struct SourceFile<'a> {
@@ -86,8 +99,9 @@ pub struct Input<'a> {
     pub profiles: &'a [String],
     /// The project's name; before the files' own `name:`.
     pub project: Option<&'a str>,
-    /// The text of each file that an `env_file:` names, by the path as it stands there. [`references`] lists them.
-    pub env_files: &'a BTreeMap<String, String>,
+    /// The text of each file that `env_file`, `label_file`, `include` or `extends` names, by its path from the project
+    /// directory.
+    pub env_files: &'a dyn Lookup,
 }
 
 /// What Compose files say.
@@ -220,12 +234,9 @@ pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
     Ok(list.into_iter().collect())
 }
 
-/// The name that the files themselves give the project, whether or not it can be one. `None` also when the files cannot
-/// be read: [`parse`] says why.
+/// The last non-empty `name:` of the files, normalized as by [`project_name`].
 pub fn declared_name(input: &Input<'_>) -> Option<String> {
-    let mut problems = problem::Problems::new(input.files);
-    let root = read::tree(input, &mut problems)?;
-    root.get("name").filter(|at| !at.is_null())?.text(&mut problems)
+    project_name(&read::name(input)?)
 }
 
 /// The profiles that services of the files have; none when the files cannot be read: [`parse`] says why.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::interpolate::Replacing;
-use super::{Lookup, MAX_EXPANDED, MAX_TEXT};
+use super::{Fallback, Lookup, MAX_EXPANDED, MAX_TEXT};
 
 /// Why a text is no such file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -32,14 +32,30 @@ pub fn parse(
     format: Format,
     env: &dyn Lookup,
 ) -> Result<BTreeMap<String, String>, InvalidDotenv> {
+    let mut values = BTreeMap::new();
+    parse_into(text, format, env, &mut values)?;
+    Ok(values)
+}
+
+/// The bytes of all names and values.
+pub(super) fn size(values: &BTreeMap<String, String>) -> usize {
+    values.iter().map(|(name, value)| name.len() + value.len()).sum()
+}
+
+/// Like [`parse`], over the `values` of earlier files, which this one can refer to and replace.
+pub fn parse_into(
+    text: &str,
+    format: Format,
+    env: &dyn Lookup,
+    values: &mut BTreeMap<String, String>,
+) -> Result<(), InvalidDotenv> {
     if text.len() > MAX_TEXT {
         return Err(InvalidDotenv { line: 1, reason: format!("more than {} MiB", MAX_TEXT >> 20) });
     }
     let mut reader =
         Reader { rest: text.strip_prefix('\u{feff}').unwrap_or(text), line: 1, budget: MAX_EXPANDED };
-    let mut values = BTreeMap::new();
     while reader.skip_to_statement() {
-        let (name, has_value) = reader.name()?;
+        let (name, has_value) = reader.name(format)?;
         if !has_value {
             if let Some(value) = env.get(&name) {
                 values.insert(name, value);
@@ -48,23 +64,11 @@ pub fn parse(
         }
         let value = match format {
             Format::Raw => reader.line_end().to_owned(),
-            Format::Usual => reader.value(&Both { env, values: &values })?,
+            Format::Usual => reader.value(&Fallback(env, values))?,
         };
         values.insert(name, value);
     }
-    Ok(values)
-}
-
-/// Values from outside, then those of earlier lines.
-struct Both<'a> {
-    env: &'a dyn Lookup,
-    values: &'a BTreeMap<String, String>,
-}
-
-impl Lookup for Both<'_> {
-    fn get(&self, name: &str) -> Option<String> {
-        self.env.get(name).or_else(|| self.values.get(name).cloned())
-    }
+    Ok(())
 }
 
 struct Reader<'t> {
@@ -87,15 +91,17 @@ impl<'t> Reader<'t> {
     }
 
     /// A name, and whether a value follows.
-    fn name(&mut self) -> Result<(String, bool), InvalidDotenv> {
+    fn name(&mut self, format: Format) -> Result<(String, bool), InvalidDotenv> {
         if let Some(after) = self.rest.strip_prefix("export").filter(|after| after.starts_with([' ', '\t'])) {
             self.advance(self.rest.len() - after.trim_start_matches([' ', '\t']).len());
         }
-        let end = self.rest.find(['=', ':', '\n']).unwrap_or(self.rest.len());
+        let is_raw = format == Format::Raw;
+        let end =
+            self.rest.find(|c| c == '=' || c == '\n' || (c == ':' && !is_raw)).unwrap_or(self.rest.len());
         let name = self.rest[..end].trim().to_owned();
         let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '-' | '[' | ']');
-        if name.is_empty() || !name.chars().all(is_name_char) {
-            return Err(self.error("does not begin with a name and ="));
+        if name.is_empty() || !name.chars().all(|c| is_name_char(c) || (is_raw && !c.is_whitespace())) {
+            return Err(self.error("invalid variable name; write NAME=value, or start a comment with #"));
         }
         let has_value = !self.rest[end..].is_empty() && !self.rest[end..].starts_with('\n');
         self.advance(if has_value { end + 1 } else { end });
@@ -103,7 +109,7 @@ impl<'t> Reader<'t> {
     }
 
     fn value(&mut self, env: &dyn Lookup) -> Result<String, InvalidDotenv> {
-        let blanks = self.rest.len() - self.rest.trim_start_matches([' ', '\t']).len();
+        let blanks = self.rest.len() - self.rest.trim_start_matches([' ', '\t', '\u{a0}']).len();
         self.advance(blanks);
         match self.rest.chars().next() {
             Some('\'') => {
@@ -116,14 +122,14 @@ impl<'t> Reader<'t> {
             }
             _ => {
                 let raw = self.line_end();
-                let raw = if raw.starts_with('#') { "" } else { raw };
-                let end = raw.find(" #").or_else(|| raw.find("\t#")).unwrap_or(raw.len());
+
+                let end = raw.find(" #").unwrap_or(raw.len());
                 self.replaced(raw[..end].trim_end(), env)
             }
         }
     }
 
-    /// What is between quotes, and past the end of that line.
+    /// What is between quotes. Another statement may follow on the same line.
     fn quoted(&mut self, quote: char) -> Result<&'t str, InvalidDotenv> {
         let inner = &self.rest[1..];
         let mut is_escaped = false;
@@ -131,16 +137,12 @@ impl<'t> Reader<'t> {
             match c {
                 c if c == quote && !is_escaped => {
                     self.advance(1 + index + 1);
-                    let after = self.line_end().trim();
-                    if !after.is_empty() && !after.starts_with('#') {
-                        return Err(self.error(&format!("has text after the closing {quote}")));
-                    }
                     return Ok(&inner[..index]);
                 }
                 c => is_escaped = c == '\\' && !is_escaped,
             }
         }
-        Err(self.error(&format!("has no closing {quote}")))
+        Err(self.error(&format!("unterminated quoted value; add the closing {quote}")))
     }
 
     /// The rest of the line, which is passed.
@@ -182,6 +184,19 @@ fn unescaped(text: &str) -> String {
             Some('n') => out.push('\n'),
             Some('r') => out.push('\r'),
             Some('t') => out.push('\t'),
+            Some('a') => out.push('\x07'),
+            Some('b') => out.push('\x08'),
+            Some('f') => out.push('\x0c'),
+            Some('v') => out.push('\x0b'),
+            Some('0') => {
+                match chars.as_str().get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
+                    Some(byte) => {
+                        out.push(char::from(byte));
+                        chars.nth(2);
+                    }
+                    None => out.push('\\'),
+                }
+            }
             Some('$') => out.push_str("$$"),
             Some(c @ ('"' | '\\')) => out.push(c),
             Some(c) => out.extend(['\\', c]),
@@ -222,7 +237,11 @@ mod tests {
             ("A: b", "b"),
             ("A=b # c", "b"),
             ("A=b#c", "b#c"),
-            ("A=# c", ""),
+            ("A=#abc123", "#abc123"),
+            ("A= # c", "# c"),
+            ("A=b\t#c", "b\t#c"),
+            ("A='1' 2\n", "1"),
+            ("A=5$", "5$"),
             ("A='b # c'", "b # c"),
             ("A=\"b # c\" # d", "b # c"),
             ("A=\"a\\nb\\t\\\"c\\\"\"", "a\nb\t\"c\""),
@@ -256,10 +275,15 @@ mod tests {
     #[test]
     fn an_error_has_its_line() {
         let error = |text: &str| parse(text, Format::Usual, &env()).unwrap_err().to_string();
-        assert_eq!(error("A=1\n=2"), "line 2: does not begin with a name and =");
-        assert_eq!(error("A=1\nA B=2"), "line 2: does not begin with a name and =");
-        assert_eq!(error("A='1\n"), "line 1: has no closing '");
-        assert_eq!(error("A='1' 2"), "line 1: has text after the closing '");
+        assert_eq!(
+            error("A=1\n=2"),
+            "line 2: invalid variable name; write NAME=value, or start a comment with #"
+        );
+        assert_eq!(
+            error("A=1\nA B=2"),
+            "line 2: invalid variable name; write NAME=value, or start a comment with #"
+        );
+        assert_eq!(error("A='1\n"), "line 1: unterminated quoted value; add the closing '");
         assert_eq!(error("\nA=${B"), "line 2: \"${B\" has no closing brace");
     }
 }

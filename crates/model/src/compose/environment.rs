@@ -7,16 +7,16 @@ use super::dotenv::{self, Format};
 use super::problem::Problems;
 use super::service::{Context, unsupported};
 use super::walk::{At, shown};
-use super::{MAX_EXPANDED, Reference, ReferenceKind};
+use super::{Fallback, Lookup, MAX_EXPANDED, Reference, ReferenceKind, read};
+use crate::config::tree::{Meaning, Value};
 
 /// The most variables or labels of a service.
 const MAX_PAIRS: usize = 2000;
 
 /// Where the texts of files with variables come from.
-#[derive(Debug)]
 pub(super) enum EnvFiles<'a> {
     /// From the caller, by path.
-    Given(&'a BTreeMap<String, String>),
+    Given(&'a dyn Lookup),
     /// Nowhere: only which are wanted is noted.
     Wanted(RefCell<BTreeMap<String, Wanted>>),
 }
@@ -54,60 +54,116 @@ struct EnvFile {
     format: Format,
 }
 
-/// The variables of a service: those of files in their order, then its own.
+/// The variables of a service: those of its env files in order, then its own.
 pub(super) fn read(
-    files: Option<&At>,
-    own: Option<&At>,
+    service: &At,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
-    let mut values = BTreeMap::new();
-    for item in files.map(|at| at.one_or_many(problems)).unwrap_or_default() {
-        if let Some(file) = env_file(&item, problems) {
-            values.extend(contents(&file, &item, context, problems));
-        }
-    }
-    for (name, value, item) in own.map(|at| pairs(at, problems)).unwrap_or_default() {
-        if name.is_empty() || name.contains(['=', '\0']) {
-            problems.error(&item, format!("{} is no name of a variable", shown(&name)));
+    let (mut own, mut unset) = (BTreeMap::new(), Vec::new());
+    for (name, value, item) in service.get("environment").map(|at| pairs(&at, problems)).unwrap_or_default() {
+        // What `- ${DEBUG:+VERBOSE=1}` leaves behind.
+        if name.is_empty() && value.is_none() {
             continue;
         }
-        match value.or_else(|| context.env.get(&name)) {
+        if name.is_empty() || name.contains(['=', '\0']) || name.ends_with(' ') {
+            problems.error(&item, format!("invalid variable name {}; write NAME=value", shown(&name)));
+            continue;
+        }
+        match value.or_else(|| context.variable(&name, &item, problems)) {
             Some(value) if !spend(value.len(), &item, context, problems) => break,
-            Some(value) => {
-                values.insert(name, value);
-            }
+            Some(value) => drop(own.insert(name, value)),
             // As in Compose: a name alone passes a variable on, and takes it away when there is none.
             None => {
                 problems.warn(&item, format!("the variable {name} is not set and is left out"));
-                values.remove(&name);
+                own.remove(&name);
+                unset.push(name);
             }
         }
     }
+    let mut values = from_files(service.get("env_file"), &Fallback(context.env, &own), context, problems);
+    for name in unset {
+        values.remove(&name);
+    }
+    values.extend(own);
     if values.len() > MAX_PAIRS {
-        let at = own.or(files);
-        at.into_iter()
-            .for_each(|at| problems.error(at, format!("a service has at most {MAX_PAIRS} variables")));
+        problems.error(service, format!("a service has at most {MAX_PAIRS} variables"));
     }
     values
 }
 
-/// `labels:` of a service.
-pub(super) fn labels(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
+/// The labels of a service: those of its label files in order, then its own.
+pub(super) fn labels(
+    service: &At,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, String> {
+    let files = service.get("label_file");
+    let at = files.clone().unwrap_or_else(|| service.clone());
+    let loaded = from_files(files, &BTreeMap::new(), context, problems);
+    let loaded = loaded.into_iter().map(|(name, value)| (name, Some(value), at.clone()));
     let mut labels = BTreeMap::new();
-    for (name, value, item) in pairs(at, problems) {
-        if name.is_empty() {
-            problems.error(&item, "a label must have a name");
-        } else if name.starts_with("muster.") {
+    for (name, value, item) in
+        loaded.chain(service.get("labels").map(|at| pairs(&at, problems)).unwrap_or_default())
+    {
+        if name.starts_with("muster.") {
             problems.error(&item, "labels that begin with muster. are Muster's own; choose another name");
-        } else {
+        } else if !name.is_empty() {
             labels.insert(name, value.unwrap_or_default());
+        } else if value.is_some() {
+            problems.error(&item, "a label must have a name");
         }
     }
     if labels.len() > MAX_PAIRS {
-        problems.error(at, format!("a service has at most {MAX_PAIRS} labels"));
+        problems.error(service, format!("a service has at most {MAX_PAIRS} labels"));
     }
     labels
+}
+
+/// Reads the files of `env_file` or `label_file`, each once.
+fn from_files(
+    list: Option<At>,
+    env: &dyn Lookup,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, String> {
+    let (mut values, mut seen) = (BTreeMap::new(), std::collections::BTreeSet::new());
+    for item in list.map(|at| at.one_or_many(problems)).unwrap_or_default() {
+        let Some(file) = env_file(&item, problems).filter(|file| seen.insert(file.path.clone())) else {
+            continue;
+        };
+        let Some(text) = contents(&file, &item, context, problems) else { continue };
+        if let Err(error) = dotenv::parse_into(&text, file.format, env, &mut values) {
+            problems.error(&item, format!("{}, {error}", shown(&file.path)));
+        }
+        if !spend(text.len().max(dotenv::size(&values)), &item, context, problems) {
+            break;
+        }
+    }
+    values
+}
+
+/// Compose reads an unquoted scalar as a typed value and prints it again, which turns `1.10` into `1.1`. Muster keeps
+/// the text. The warning leaves the value out, as it may be a secret.
+fn warn_if_compose_rewrites(at: &At, problems: &mut Problems<'_>) {
+    let Value::Scalar(scalar) = &at.node.value else { return };
+    let is_date = |text: &str| {
+        let parts: Vec<_> = text.split(['T', 't', ' ']).next().unwrap_or(text).split('-').collect();
+        matches!(parts[..], [year, month, day] if year.len() == 4 && year.parse::<u16>().is_ok()
+            && matches!((month.parse(), day.parse()), (Ok(1..=12_u8), Ok(1..=31_u8))))
+    };
+    let has_exponent = |number: f64| !(1e-4..1e6).contains(&number.abs());
+    let kind = match scalar.meaning() {
+        Meaning::Bool(value) if value.to_string() != scalar.text => "boolean",
+        Meaning::Int(value) if value.to_string() != scalar.text || value > u64::MAX.into() => "number",
+        Meaning::Float(value) if value.to_string() != scalar.text || has_exponent(value) => "number",
+        Meaning::Text(text) if !scalar.is_text && is_date(text) => "date",
+        _ => return,
+    };
+    problems.warn(
+        at,
+        format!("kept as typed, but Docker Compose would reformat it as a {kind}; quote the value"),
+    );
 }
 
 /// A map, or a list of `NAME=value`. A name alone has no value.
@@ -130,6 +186,7 @@ pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Vec<(String, Option
             return Some((name, None, value));
         }
         let text = value.text(problems)?;
+        warn_if_compose_rewrites(&value, problems);
         Some((name, Some(text), value))
     };
     entries.filter_map(pair).collect()
@@ -149,11 +206,11 @@ fn spend(bytes: usize, at: &At, context: &Context<'_>, problems: &mut Problems<'
 fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
     let mut file = EnvFile { path: String::new(), required: true, format: Format::Usual };
     if !item.is_map() {
-        file.path = item.text(problems)?;
+        file.path = item.file_path(problems)?;
     }
     for (key, value) in if item.is_map() { item.entries(problems) } else { Vec::new() } {
         match key.as_str() {
-            "path" => file.path = value.text(problems)?,
+            "path" => file.path = value.file_path(problems)?,
             "required" => file.required = value.boolean(problems)?,
             "format" => match value.text(problems)?.as_str() {
                 "raw" => file.format = Format::Raw,
@@ -171,12 +228,7 @@ fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
     Some(file)
 }
 
-fn contents(
-    file: &EnvFile,
-    item: &At,
-    context: &Context<'_>,
-    problems: &mut Problems<'_>,
-) -> BTreeMap<String, String> {
+fn contents(file: &EnvFile, item: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> Option<String> {
     let given = match context.env_files {
         EnvFiles::Given(given) => given,
         EnvFiles::Wanted(wanted) => {
@@ -187,20 +239,12 @@ fn contents(
                 noted.named_at = problems.shown_place(item.place);
             }
             noted.required |= file.required;
-            return BTreeMap::new();
+            return None;
         }
     };
-    let Some(text) = given.get(&file.path) else {
-        if file.required {
-            problems.error(item, format!("the file {} was not given", shown(&file.path)));
-        }
-        return BTreeMap::new();
-    };
-    if !spend(text.len(), item, context, problems) {
-        return BTreeMap::new();
+    let text = given.get(&file.path);
+    if text.is_none() && file.required {
+        problems.error(item, read::not_found(&file.path));
     }
-    dotenv::parse(text, file.format, context.env).unwrap_or_else(|error| {
-        problems.error(item, format!("{}, {error}", shown(&file.path)));
-        BTreeMap::new()
-    })
+    text
 }

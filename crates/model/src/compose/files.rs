@@ -39,7 +39,7 @@ pub(super) fn config(
     let source = match one_source(at, sources, problems)? {
         Source::File(path) => ConfigSource::File(path),
         Source::Content(content) => ConfigSource::Content(content),
-        Source::Variable(variable, at) => match context.env.get(&variable) {
+        Source::Variable(variable, at) => match context.variable(&variable, &at, problems) {
             Some(value) => ConfigSource::Content(value),
             None => {
                 problems.error(&at, format!("the variable {} is not set", shown(&variable)));
@@ -107,8 +107,11 @@ fn sources(at: &At, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source
                 problems
                     .error(&value, "configurations are not kept apart from projects; give file: or content:");
             }
-            "external" => sources.push(Source::Stored(None)),
-            "file" => sources.extend(value.text(problems).map(Source::File)),
+            "external" => {
+                stored_name = stored_name.or_else(|| value.get("name")?.text(problems));
+                sources.push(Source::Stored(None));
+            }
+            "file" => sources.extend(value.file_path(problems).map(Source::File)),
             "environment" => {
                 sources.extend(value.text(problems).map(|name| Source::Variable(name, value.clone())));
             }

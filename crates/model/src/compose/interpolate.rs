@@ -112,27 +112,6 @@ fn too_long() -> String {
     format!("variables make more than {} bytes of text", super::MAX_EXPANDED)
 }
 
-/// Notes the variables that a text names, those in defaults too. What is no template is left to who replaces it.
-pub(super) fn names(text: &str, into: &mut BTreeSet<String>) {
-    let mut open = vec![(text, 0)];
-    while let Some((mut rest, depth)) = open.pop() {
-        while let Ok(Some((part, after))) = next(rest) {
-            if let Part::Variable { name, then } = part {
-                into.insert(name.to_owned());
-                match then {
-                    Then::Default { word, .. } | Then::Require { word, .. } | Then::Instead { word, .. }
-                        if depth < MAX_DEPTH =>
-                    {
-                        open.push((word, depth + 1));
-                    }
-                    Then::Value | Then::Default { .. } | Then::Require { .. } | Then::Instead { .. } => {}
-                }
-            }
-            rest = after;
-        }
-    }
-}
-
 /// The next part of a text and what follows it; `None` at its end.
 fn next(text: &str) -> Result<Option<(Part<'_>, &str)>, String> {
     let Some(dollar) = text.find('$') else {
@@ -150,7 +129,7 @@ fn next(text: &str) -> Result<Option<(Part<'_>, &str)>, String> {
         return braced(text).map(Some);
     }
     match name(after) {
-        ("", _) => Err(format!("{} begins no variable; write $$ for a dollar", start(text))),
+        ("", _) => Ok(Some((Part::Dollar, after))),
         (name, after) => Ok(Some((Part::Variable { name: checked(name)?, then: Then::Value }, after))),
     }
 }
@@ -183,27 +162,25 @@ fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
     Ok((Part::Variable { name: checked(name)?, then }, after))
 }
 
-/// Where the brace closes that a text begins with. Only `${` opens another, as in Compose.
+/// Where the brace closes that a text begins with. As in Compose, braces nest, the character after an opening one is
+/// not counted, and the last brace of the line closes what is unbalanced.
 fn closing(text: &str) -> Option<usize> {
-    let bytes = text.as_bytes();
-    let (mut depth, mut index) = (0_usize, 0);
-    while index < bytes.len() {
-        match bytes[index] {
-            b'}' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return Some(index);
-                }
-            }
-            b'$' if bytes.get(index + 1) == Some(&b'{') => {
-                depth += 1;
-                index += 1;
-            }
+    let (mut depth, mut last, mut is_skipped) = (0_usize, None, false);
+    for (index, byte) in text.bytes().enumerate() {
+        match byte {
+            b'\n' if last.is_some() => break,
+            b'}' => last = Some(index),
             _ => {}
         }
-        index += 1;
+        match byte {
+            _ if std::mem::take(&mut is_skipped) => {}
+            b'{' => (depth, is_skipped) = (depth + 1, true),
+            b'}' if depth <= 1 => break,
+            b'}' => depth -= 1,
+            _ => {}
+        }
     }
-    None
+    last
 }
 
 fn name(text: &str) -> (&str, &str) {
@@ -275,9 +252,9 @@ mod tests {
             ("${NONE:-a?b}", "a?b"),
             ("${NONE:-}", ""),
             ("${SET:+${NONE:-deep}}", "deep"),
-            // A brace alone opens nothing.
+            ("5$ $1 $(a) $", "5$ $1 $(a) $"),
             ("${NONE:-{}}", "{}"),
-            ("${SET:-{}}", "value}"),
+            ("${SET:-{}}", "value"),
             // Values are not replaced again.
             ("$DOLLAR", "$SET"),
             ("ö$SET", "övalue"),
@@ -303,9 +280,6 @@ mod tests {
     #[test]
     fn what_is_no_variable_is_refused() {
         let error = |text: &str| tried(text).unwrap_err();
-        assert_eq!(error("a $ b"), "\"$ b\" begins no variable; write $$ for a dollar");
-        assert_eq!(error("$"), "\"$\" begins no variable; write $$ for a dollar");
-        assert_eq!(error("$1"), "\"$1\" begins no variable; write $$ for a dollar");
         assert_eq!(error("${A"), "\"${A\" has no closing brace");
         assert_eq!(error("${}"), "\"${}\" names no variable; write $$ for a dollar");
         for text in ["${A b}", "${A!x}", "${A:}", "${A:x}", "${A.b}", "${Aö}"] {
@@ -319,15 +293,5 @@ mod tests {
         assert!(tried(&deep).unwrap_err().contains("32 deep"));
         assert!(tried(&"$SET".repeat(5_000)).unwrap_err().contains("bytes of text"));
         assert!(tried(&format!("${}", "A".repeat(300))).unwrap_err().contains("256"));
-        let mut seen = BTreeSet::new();
-        names(&deep, &mut seen);
-        assert_eq!(seen.len(), 1);
-    }
-
-    #[test]
-    fn names_are_found_in_defaults_too() {
-        let mut seen = BTreeSet::new();
-        names("$A ${B:-${C}} $$D ${E:+$F} ${G", &mut seen);
-        assert_eq!(seen.into_iter().collect::<Vec<_>>(), ["A", "B", "C", "E", "F"]);
     }
 }

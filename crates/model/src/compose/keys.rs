@@ -56,7 +56,6 @@ pub(super) const SERVICE: Table = &[
     ),
     ("ipc", Refused(HOST_NAMESPACE)),
     ("isolation", Refused("is for Windows; hosts run Linux")),
-    ("label_file", Refused("files with labels are not read; write the labels under labels:")),
     ("mac_address", Refused(ADDRESSES)),
     ("mem_swappiness", Refused("is not supported; use mem_limit and memswap_limit")),
     ("models", Refused("models are not supported")),

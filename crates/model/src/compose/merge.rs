@@ -37,6 +37,8 @@ enum Rule {
     Hosts,
     /// A single value is a list, and an item occurs once.
     Once,
+    /// A single value is a list. Equal texts are kept, as they may be relative to different files.
+    Paths,
     /// Lists in which an item replaces that of the same key.
     Keyed(Key),
     /// Joined when the driver stays the same.
@@ -52,86 +54,104 @@ enum Key {
 }
 
 impl Tags {
-    pub(super) fn read(tags: Vec<(Place, String)>, problems: &mut Problems<'_>) -> Self {
-        let mut known = HashMap::new();
+    pub(super) fn add(&mut self, tags: Vec<(Place, String)>, problems: &mut Problems<'_>) {
         for (place, tag) in tags {
             match tag.as_str() {
-                "!reset" => {
-                    known.insert(place, Tag::Reset);
-                }
-                "!override" => {
-                    known.insert(place, Tag::Override);
-                }
-                _ => {
-                    let tag: String = tag.chars().take(40).collect();
-                    problems.error_at(
-                        place,
-                        "",
-                        format!("the tag {tag} is not known; only !reset and !override"),
-                    );
-                }
+                "!reset" => drop(self.0.insert(place, Tag::Reset)),
+                "!override" => drop(self.0.insert(place, Tag::Override)),
+                // The tag is not shown: it is often an unquoted password.
+                _ => problems.warn_at(place, "", "unknown YAML tag is ignored; use !reset or !override, or quote a value that starts with !"),
             }
         }
-        Self(known)
     }
 
     fn of(&self, node: &Node) -> Option<Tag> {
         self.0.get(&node.place).copied()
     }
+
+    /// `base` without the values that `over` resets or overrides.
+    pub(super) fn strip(&self, base: &Arc<Node>, over: &Node) -> Arc<Node> {
+        if self.0.is_empty() || over.entries().is_empty() {
+            return Arc::clone(base);
+        }
+        let Value::Map(entries) = &base.value else { return Arc::clone(base) };
+        let over: HashMap<_, _> = over.entries().iter().map(|entry| (&entry.key, &entry.value)).collect();
+        let kept = entries.iter().filter_map(|entry| match over.get(&entry.key) {
+            None => Some(entry.clone()),
+            Some(over) if self.of(over).is_some() => None,
+            Some(over) => {
+                // A map can reset one entry of what an earlier file wrote as a list.
+                let value = match entry.value.value {
+                    Value::List(_) if !over.entries().is_empty() => {
+                        in_one_syntax(&entry.value, service_rule(&[&entry.key]))
+                    }
+                    _ => Arc::clone(&entry.value),
+                };
+                let value = self.strip(&value, over);
+                Some(Entry { value, ..entry.clone() })
+            }
+        });
+        map(base.place, kept.collect())
+    }
+
+    /// Merges a document over `base` and applies its tags.
+    pub(super) fn overlay(
+        &self,
+        base: &Arc<Node>,
+        document: &Arc<Node>,
+        problems: &mut Problems<'_>,
+    ) -> Arc<Node> {
+        let base = self.strip(base, document);
+        cleaned(document, self).map(|over| merged(&base, &over, &mut Vec::new(), problems)).unwrap_or(base)
+    }
 }
 
-/// `over` on top of `base`. `None` when nothing is left.
+pub(super) fn map(place: Place, entries: Vec<Entry>) -> Arc<Node> {
+    Arc::new(Node::new(place, Value::Map(entries)))
+}
+
+/// A map without some of its keys.
+pub(super) fn without(node: &Node, keys: &[&str]) -> Arc<Node> {
+    map(
+        node.place,
+        node.entries().iter().filter(|entry| !keys.contains(&entry.key.as_str())).cloned().collect(),
+    )
+}
+
+/// `over` on top of `base`.
 pub(super) fn merged(
-    base: Option<&Arc<Node>>,
+    base: &Arc<Node>,
     over: &Arc<Node>,
     path: &mut Vec<String>,
-    tags: &Tags,
     problems: &mut Problems<'_>,
-) -> Option<Arc<Node>> {
-    match tags.of(over) {
-        Some(Tag::Reset) => return None,
-        Some(Tag::Override) => return Some(Arc::clone(over)),
-        None => {}
-    }
-    let Some(base) = base else { return cleaned(over, tags) };
-    if is_null(over) {
-        return Some(Arc::clone(base));
-    }
-    if is_null(base) {
-        return cleaned(over, tags);
-    }
+) -> Arc<Node> {
     let rule = rule(path);
+    if rule == Rule::Replace || is_null(base) {
+        return Arc::clone(over);
+    }
+    if is_null(over) {
+        return Arc::clone(base);
+    }
     let (base, over) = (in_one_syntax(base, rule), in_one_syntax(over, rule));
     match (rule, &base.value, &over.value) {
-        (Rule::Replace, _, _) => Some(over),
-        (Rule::Logging, _, _) if other_driver(&base, &over) => Some(over),
-        (Rule::Keyed(key), Value::List(old), Value::List(new)) => Some(keyed(&base, old, new, key)),
-        (Rule::Once | Rule::Hosts, Value::List(old), Value::List(new)) => Some(once(&base, old, new)),
+        (Rule::Logging, _, _) if other_driver(&base, &over) => over,
+        (Rule::Keyed(key), Value::List(old), Value::List(new)) => keyed(&base, old, new, key),
+        (Rule::Once | Rule::Hosts, Value::List(old), Value::List(new)) => once(&base, old, new),
         (_, Value::List(old), Value::List(new)) => {
-            let items = old.iter().chain(new).map(Arc::clone).collect();
-            Some(Arc::new(Node::new(over.place, Value::List(items))))
+            Arc::new(Node::new(over.place, Value::List(old.iter().chain(new).map(Arc::clone).collect())))
         }
-        (_, Value::Map(old), Value::Map(new)) => {
-            let entries = joined(old, new, path, tags, problems);
-            Some(Arc::new(Node::new(over.place, Value::Map(entries))))
-        }
-        (_, Value::Scalar(_), Value::Scalar(_)) => Some(over),
+        (_, Value::Map(old), Value::Map(new)) => map(over.place, joined(old, new, path, problems)),
+        (_, Value::Scalar(_), _) => over,
         (_, _, _) => {
-            let text = "cannot go over what an earlier file or the extended service has, since one is a list or map and \
-                        the other is not";
+            let text =
+                "cannot be merged with an earlier value of another type; use the same form, or !override";
             problems.error_at(over.place, &path.join("."), text);
-            Some(over)
+            over
         }
     }
 }
 
-fn joined(
-    old: &[Entry],
-    new: &[Entry],
-    path: &mut Vec<String>,
-    tags: &Tags,
-    problems: &mut Problems<'_>,
-) -> Vec<Entry> {
+fn joined(old: &[Entry], new: &[Entry], path: &mut Vec<String>, problems: &mut Problems<'_>) -> Vec<Entry> {
     let over: HashMap<&str, &Entry> = new.iter().map(|entry| (entry.key.as_str(), entry)).collect();
     let known: HashMap<&str, &Entry> = old.iter().map(|entry| (entry.key.as_str(), entry)).collect();
     let added = new.iter().filter(|entry| !known.contains_key(entry.key.as_str()));
@@ -143,9 +163,9 @@ fn joined(
         };
         path.push(entry.key.chars().take(64).collect());
         let base = known.get(entry.key.as_str()).map(|entry| &entry.value);
-        if let Some(value) = merged(base, &later.value, path, tags, problems) {
-            entries.push(Entry { key: entry.key.clone(), place: later.place, value });
-        }
+        let value =
+            base.map_or_else(|| Arc::clone(&later.value), |base| merged(base, &later.value, path, problems));
+        entries.push(Entry { key: entry.key.clone(), place: later.place, value });
         path.pop();
     }
     entries
@@ -174,26 +194,30 @@ fn cleaned(node: &Arc<Node>, tags: &Tags) -> Option<Arc<Node>> {
 fn rule(path: &[String]) -> Rule {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match path.as_slice() {
-        [.., last] if last.starts_with("x-") && *last != "x-muster" => Rule::Replace,
+        [_, _, .., last] if last.starts_with("x-") && *last != "x-muster" => Rule::Replace,
         ["services", _, below @ ..] => service_rule(below),
-        ["networks" | "volumes", _, "labels"] => Rule::Pairs,
+        [_, _, "labels"] => Rule::Pairs,
+        ["networks", _, "ipam", "config"] => Rule::Replace,
         _ => Rule::Plain,
     }
 }
 
 fn service_rule(below: &[&str]) -> Rule {
     match below {
-        ["command" | "entrypoint" | "build"] | ["healthcheck", "test"] | ["ulimits", _] => Rule::Replace,
+        ["command" | "entrypoint" | "build"]
+        | ["healthcheck", "test"]
+        | ["ulimits" | "environment" | "labels", _] => Rule::Replace,
         ["environment" | "labels" | "sysctls" | "annotations"] | ["deploy", "labels"] => Rule::Pairs,
         ["networks"] => Rule::Names,
         ["depends_on"] => Rule::Dependencies,
         ["extra_hosts"] => Rule::Hosts,
         ["ports"] => Rule::Keyed(Key::Port),
-        ["volumes"] => Rule::Keyed(Key::Target),
+        ["env_file" | "label_file"] => Rule::Paths,
+        ["volumes" | "devices"] => Rule::Keyed(Key::Target),
         ["secrets" | "configs"] => Rule::Keyed(Key::File),
         ["logging"] => Rule::Logging,
         [
-            "env_file" | "tmpfs" | "dns" | "dns_search" | "dns_opt" | "cap_add" | "cap_drop" | "profiles"
+            "group_add" | "tmpfs" | "dns" | "dns_search" | "dns_opt" | "cap_add" | "cap_drop" | "profiles"
             | "expose" | "links" | "security_opt",
         ]
         | ["networks", _, "aliases"] => Rule::Once,
@@ -233,7 +257,7 @@ fn in_one_syntax(node: &Arc<Node>, rule: Rule) -> Arc<Node> {
             });
             Value::List(items.collect())
         }
-        (Rule::Once, Value::Scalar(_)) => Value::List(vec![Arc::clone(node)]),
+        (Rule::Once | Rule::Paths, Value::Scalar(_)) => Value::List(vec![Arc::clone(node)]),
         _ => return Arc::clone(node),
     };
     Arc::new(Node::new(node.place, value))

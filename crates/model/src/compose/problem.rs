@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 
 use super::SourceFile;
+use super::origin::Origin;
 use super::walk::At;
 pub use crate::config::check::Severity;
 use crate::config::tree::Place;
@@ -51,7 +52,8 @@ impl fmt::Display for Problem {
 
 /// The list.
 pub(super) struct Problems<'a> {
-    files: &'a [SourceFile<'a>],
+    /// By the file number of a [`Place`].
+    files: Vec<Origin<'a>>,
     list: Vec<(Place, Problem)>,
     said: HashSet<(Place, String)>,
     errors: usize,
@@ -60,6 +62,7 @@ pub(super) struct Problems<'a> {
 
 impl<'a> Problems<'a> {
     pub(super) fn new(files: &'a [SourceFile<'a>]) -> Self {
+        let files = files.iter().map(|file| Origin { name: file.name.into(), ..Origin::default() }).collect();
         Self { files, list: Vec::new(), said: HashSet::new(), errors: 0, dropped: 0 }
     }
 
@@ -102,8 +105,19 @@ impl<'a> Problems<'a> {
         self.list.len() >= MAX_PROBLEMS
     }
 
+    /// Registers a file that `include` or `extends` names, and returns its number. `None` when there are too many.
+    pub(super) fn add_file(&mut self, origin: Origin<'a>) -> Option<u16> {
+        let number = u16::try_from(self.files.len()).ok().filter(|number| *number < super::MAX_LOADED)?;
+        self.files.push(origin);
+        Some(number)
+    }
+
+    pub(super) fn origin(&self, place: Place) -> Origin<'a> {
+        self.files.get(usize::from(place.file)).cloned().unwrap_or_default()
+    }
+
     pub(super) fn file_name(&self, place: Place) -> String {
-        self.files.get(usize::from(place.file)).map(|file| file.name.to_owned()).unwrap_or_default()
+        self.origin(place).name.into_owned()
     }
 
     /// `compose.yaml:3:5`

@@ -3,7 +3,7 @@
 use super::problem::Problems;
 use super::service::Draft;
 use super::walk::{At, shown};
-use super::{deploy, environment, health, shell, values};
+use super::{deploy, health, shell, values};
 use crate::service::{ImageRef, Pull};
 
 /// Keys about the process in the container. Whether the key was one.
@@ -18,7 +18,7 @@ pub(super) fn read(key: &str, value: &At, draft: &mut Draft, problems: &mut Prob
             });
         }
         "user" => container.user = user(value, problems),
-        "labels" => container.labels = environment::labels(value, problems),
+
         "healthcheck" => container.health = health::read(value, problems),
         "init" => container.init = value.boolean(problems).unwrap_or(true),
         "stop_grace_period" => {
@@ -62,7 +62,14 @@ fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String>> {
         return Some(at.texts(problems));
     }
     let text = at.text(problems)?;
-    shell::words(&text).map_err(|reason| problems.error(at, format!("{}: {reason}", shown(&text)))).ok()
+    let (words, operator) = shell::words(&text)
+        .map_err(|reason| problems.error(at, format!("{}: {reason}", shown(&text))))
+        .ok()?;
+    if let Some(operator) = operator {
+        let fix = "write [\"sh\", \"-c\", \"…\"] to use a shell";
+        problems.warn(at, format!("everything from {operator} on is dropped, as in Docker Compose; {fix}"));
+    }
+    Some(words)
 }
 
 fn user(at: &At, problems: &mut Problems<'_>) -> Option<String> {

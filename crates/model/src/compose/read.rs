@@ -1,20 +1,50 @@
-//! From texts to one tree: YAML, variables, `extends`, and each file over those before it.
+//! From texts to one tree: YAML, interpolation, `include`, `extends`, and each document merged over those before it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::interpolate::{self, Replacing};
+use super::interpolate::Replacing;
 use super::merge::{self, Tags};
+use super::origin::Origin;
 use super::problem::Problems;
-use super::walk::At;
-use super::{Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_TEXT, extends};
+use super::walk::{At, shown};
+use super::{
+    Fallback, Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_LOADED, MAX_TEXT, extends, go_yaml, include,
+};
 use crate::config::tree::{Entry, Node, ParseError, Place, Scalar, Value};
 use crate::config::yaml::{self, Budget, MAX_NODES, Yaml};
 
-/// One file: its tree with variables replaced, and its tags.
-pub(super) struct Layer {
-    pub(super) root: Arc<Node>,
+/// The most YAML documents in one file.
+const MAX_DOCUMENTS: usize = 32;
+
+/// Loads the files of a project, within limits that all of them share.
+pub(super) struct Loader<'a> {
+    pub(super) env: &'a dyn Lookup,
     pub(super) tags: Tags,
+    /// The paths of the files that are being included, outermost first.
+    pub(super) including: Vec<String>,
+    /// How many nodes `extends` has produced.
+    pub(super) extended_nodes: usize,
+    texts: &'a dyn Lookup,
+    nodes: Budget,
+    /// How many more bytes may be read or produced by interpolation.
+    bytes: usize,
+    /// Unset variables that have had their warning.
+    reported: BTreeSet<String>,
+}
+
+/// The variables that Compose itself defines.
+pub(super) fn predefined(input: &Input<'_>) -> BTreeMap<String, String> {
+    let name = input.project.map(str::to_owned).or_else(|| super::declared_name(input));
+    name.map(|name| ("COMPOSE_PROJECT_NAME".to_owned(), name)).into_iter().collect()
+}
+
+/// The last non-empty `name:`, whatever else is wrong with the files.
+pub(super) fn name(input: &Input<'_>) -> Option<String> {
+    let (mut loader, mut problems) = (Loader::new(input.env, input.env_files), Problems::new(input.files));
+    let documents = input.files.iter().filter_map(|file| loader.documents(file.text, 0, &mut problems));
+    let names = documents.flatten().filter_map(|root| Some(root.get("name")?.text()?.to_owned()));
+    names.rev().find(|name| !name.is_empty())
 }
 
 /// All files as one tree. `None` when there is none; the problems say why.
@@ -23,21 +53,18 @@ pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At>
         problems.error_of_all(format!("a project has 1 to {MAX_FILES} files"));
         return None;
     }
-    let mut budget = Budget::default();
-    let mut variables = Variables::new(input.env);
-    let mut whole: Option<Arc<Node>> = None;
+    let predefined = predefined(input);
+    let env = Fallback(&predefined, input.env);
+    let mut loader = Loader::new(&env, input.env_files);
+    let mut root = merge::map(Place::default(), Vec::new());
     for (number, file) in (0..).zip(input.files) {
-        let layer = layer(file.text, number, &mut budget, &mut variables, problems)?;
-        let layer = extends::resolved(layer, problems)?;
-        whole = merge::merged(whole.as_ref(), &layer.root, &mut Vec::new(), &layer.tags, problems);
+        for document in loader.documents(file.text, number, problems)? {
+            root = loader.apply(&root, &document, problems)?;
+        }
     }
     if problems.has_errors() {
         return None;
     }
-    let Some(root) = whole else {
-        problems.error_of_all("the files have no services");
-        return None;
-    };
     if root.weight() > MAX_NODES || expanded(&root) > MAX_EXPANDED {
         problems.error_of_all("the files become too large when anchors and extends are followed");
         return None;
@@ -45,125 +72,168 @@ pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At>
     Some(At::root(root))
 }
 
-/// Lists the variables that a file takes from outside: those in its values, those that `environment:` passes on, and
-/// those that `configs:` are made of. A text that is no YAML has none.
-pub fn variables(text: &str) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    if text.len() > MAX_TEXT {
-        return names;
-    }
-    let Ok(Yaml { root: Some(root), .. }) = yaml::parse(text, 0, &mut Budget::default()) else {
-        return names;
-    };
-    let is_read = |entry: &&Entry| !entry.key.starts_with("x-") || entry.key == "x-muster";
-    for entry in root.entries().iter().filter(is_read) {
-        names_below(&entry.value, &mut names);
-    }
-    let environments = root.get("services").into_iter().flat_map(|services| services.entries());
-    for environment in environments.filter_map(|service| service.value.get("environment")) {
-        for item in environment.items().iter().filter_map(|item| item.text()).filter(|text| is_variable(text))
-        {
-            names.insert(item.to_owned());
-        }
-        for entry in environment.entries().iter().filter(|entry| is_null(&entry.value)) {
-            names.insert(entry.key.clone());
+impl<'a> Loader<'a> {
+    fn new(env: &'a dyn Lookup, texts: &'a dyn Lookup) -> Self {
+        Self {
+            env,
+            tags: Tags::default(),
+            including: Vec::new(),
+            extended_nodes: 0,
+            texts,
+            nodes: Budget::default(),
+            bytes: MAX_EXPANDED,
+            reported: BTreeSet::new(),
         }
     }
-    let configs = root.get("configs").into_iter().flat_map(|configs| configs.entries());
-    let from_variable = configs.filter_map(|config| config.value.get("environment")?.text());
-    names.extend(from_variable.filter(|name| !name.is_empty()).map(str::to_owned));
-    names
+
+    /// Merges a document over `base`, with what it includes and extends.
+    pub(super) fn apply(
+        &mut self,
+        base: &Arc<Node>,
+        document: &Arc<Node>,
+        problems: &mut Problems<'_>,
+    ) -> Option<Arc<Node>> {
+        let included = include::load(self, document, problems)?;
+        let own = self.tags.overlay(&included, document, problems);
+        let own = extends::resolve(self, &own, document, problems)?;
+        Some(merge::merged(&self.tags.strip(base, document), &own, &mut Vec::new(), problems))
+    }
+
+    /// The text of a file that `at` names; empty if it is missing and not required.
+    pub(super) fn text(
+        &mut self,
+        path: &str,
+        is_required: bool,
+        at: &At,
+        problems: &mut Problems<'_>,
+    ) -> Option<String> {
+        let Some(text) = self.texts.get(path).or_else(|| (!is_required).then(String::new)) else {
+            problems.error(at, not_found(path));
+            return None;
+        };
+        self.spend(text.len(), at, problems).then_some(text)
+    }
+
+    /// Counts text against the limit, and returns whether it fits.
+    pub(super) fn spend(&mut self, bytes: usize, at: &At, problems: &mut Problems<'_>) -> bool {
+        self.bytes = self.bytes.saturating_sub(bytes);
+        if self.bytes == 0 {
+            problems.error(
+                at,
+                format!("the files exceed {} MiB in total; split the project", MAX_EXPANDED >> 20),
+            );
+        }
+        self.bytes > 0
+    }
+
+    /// The documents of a Compose file that `at` names.
+    pub(super) fn open<'f>(
+        &mut self,
+        origin: Origin<'f>,
+        at: &At,
+        problems: &mut Problems<'f>,
+    ) -> Option<Vec<Arc<Node>>> {
+        if at.node.text().is_some_and(|path| path.contains("://") || path.starts_with("git@")) {
+            problems.error(at, "remote Compose files are not supported; download the file and use its path");
+            return None;
+        }
+        let text = self.text(&origin.name, true, at, problems)?;
+        let Some(number) = problems.add_file(origin) else {
+            problems.error(
+                at,
+                format!("include and extends load more than {MAX_LOADED} files; split the project"),
+            );
+            return None;
+        };
+        self.documents(&text, number, problems)
+    }
+
+    /// The documents of a text, interpolated.
+    fn documents(&mut self, text: &str, file: u16, problems: &mut Problems<'_>) -> Option<Vec<Arc<Node>>> {
+        let start = Place { file, line: 0, column: 0 };
+        let (roots, tags) = parse(text, file, &mut self.nodes)
+            .map_err(|error| problems.error_at(error.place, "", error.reason))
+            .ok()?;
+        let stray = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
+        if roots.is_empty() || stray.is_some() {
+            problems.error_at(stray.map_or(start, |root| root.place), "", "must be a map with services:");
+            return None;
+        }
+        self.tags.add(tags, problems);
+        let variables = problems.origin(start).variables;
+        let env = Fallback(self.env, &*variables);
+        let replacing = Replacing { env: &env, unset: BTreeSet::new(), budget: self.bytes };
+        let mut pass = Pass {
+            replacing,
+            reported: &mut self.reported,
+            problems,
+            done: HashMap::new(),
+            path: Vec::new(),
+        };
+        let documents = roots.iter().map(|root| pass.root(root)).collect();
+        self.bytes = pass.replacing.budget;
+        Some(documents)
+    }
 }
 
-/// Whether an item of `environment:` is a name alone.
-fn is_variable(text: &str) -> bool {
-    !text.is_empty() && !text.contains(['=', '$'])
+/// The error for a text file that the caller does not have.
+pub(super) fn not_found(path: &str) -> String {
+    format!("file {} not found; check the path, and run `muster deploy` where the file exists", shown(path))
+}
+
+/// The non-empty documents of a file, and the tags in them.
+type Parsed = (Vec<Arc<Node>>, Vec<(Place, String)>);
+
+fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
+    let place = Place { file, line: 0, column: 0 };
+    if text.len() > MAX_TEXT {
+        return Err(ParseError { place, reason: format!("the file has more than {} MiB", MAX_TEXT >> 20) });
+    }
+    let (mut roots, mut all_tags, mut skipped) = (Vec::new(), Vec::new(), 0);
+    for _ in 0..MAX_DOCUMENTS {
+        // Earlier documents become blank lines, which keeps the line numbers.
+        let lines = (0..).zip(text.split_inclusive('\n'));
+        let rest: String = lines.map(|(index, line)| if index < skipped { "\n" } else { line }).collect();
+        let (Yaml { root, second, tags }, left) = go_yaml::parse(&rest, |text| {
+            let mut left = budget.clone();
+            Ok((yaml::parse(text, file, &mut left)?, left))
+        })
+        .map_err(|error| ParseError { reason: format!("invalid YAML: {}", error.reason), ..error })?;
+        *budget = left;
+        roots.extend(root.filter(|root| !is_null(root)));
+        all_tags.extend(tags);
+        match second {
+            Some(second) => skipped = second.line.saturating_sub(1),
+            None => return Ok((roots, all_tags)),
+        }
+    }
+    Err(ParseError {
+        place,
+        reason: format!("more than {MAX_DOCUMENTS} YAML documents; combine some of them"),
+    })
 }
 
 fn is_null(node: &Node) -> bool {
     matches!(node.value, Value::Scalar(_)) && node.is_nothing()
 }
 
-fn names_below(node: &Node, names: &mut BTreeSet<String>) {
-    match &node.value {
-        Value::Scalar(scalar) => interpolate::names(&scalar.text, names),
-        Value::List(items) => items.iter().for_each(|item| names_below(item, names)),
-        Value::Map(entries) => entries.iter().for_each(|entry| names_below(&entry.value, names)),
-    }
-}
-
-fn layer(
-    text: &str,
-    number: u16,
-    budget: &mut Budget,
-    variables: &mut Variables<'_>,
-    problems: &mut Problems<'_>,
-) -> Option<Layer> {
-    let start = Place { file: number, line: 0, column: 0 };
-    if text.len() > MAX_TEXT {
-        problems.error_at(start, "", format!("the file has more than {} MiB", MAX_TEXT >> 20));
-        return None;
-    }
-    let Yaml { root, second, tags } = match yaml::parse(text, number, budget) {
-        Ok(yaml) => yaml,
-        Err(ParseError { place, reason }) => {
-            problems.error_at(place, "", format!("is no YAML: {reason}"));
-            return None;
-        }
-    };
-    if let Some(place) = second {
-        problems.error_at(place, "", "a second document; give it as a file of its own");
-    }
-    let Some(root) = root.filter(|root| matches!(root.value, Value::Map(_))) else {
-        problems.error_at(start, "", "must be a map with services:");
-        return None;
-    };
-    if let Some(include) = root.entries().iter().find(|entry| entry.key == "include") {
-        let text = "other files cannot be included; give them all with the command, each as a further file";
-        problems.error_at(include.place, "include", text);
-    }
-    let tags = Tags::read(tags, problems);
-    let root = variables.root(&root, problems);
-    Some(Layer { root, tags })
-}
-
-/// Replaces the variables of trees.
-struct Variables<'a> {
+/// Interpolates one file. Shared nodes stay shared, so that aliases cost nothing.
+struct Pass<'a, 'f> {
     replacing: Replacing<'a>,
-    said: BTreeSet<String>,
-}
-
-/// What is done to one tree. Shared nodes stay shared, so that aliases cost nothing.
-struct Pass<'v, 'a, 'p, 'f> {
-    variables: &'v mut Variables<'a>,
-    problems: &'p mut Problems<'f>,
+    reported: &'a mut BTreeSet<String>,
+    problems: &'a mut Problems<'f>,
     done: HashMap<*const Node, Arc<Node>>,
     path: Vec<String>,
 }
 
-impl<'a> Variables<'a> {
-    fn new(env: &'a dyn Lookup) -> Self {
-        Self {
-            replacing: Replacing { env, unset: BTreeSet::new(), budget: MAX_EXPANDED },
-            said: BTreeSet::new(),
-        }
+impl Pass<'_, '_> {
+    /// Top-level extensions only exist to be aliased, and each alias is followed where it is used.
+    fn root(&mut self, root: &Node) -> Arc<Node> {
+        let read =
+            root.entries().iter().filter(|entry| !entry.key.starts_with("x-") || entry.key == "x-muster");
+        merge::map(root.place, read.map(|entry| self.entry(entry)).collect())
     }
 
-    /// A file. Extensions at the top are only there to be aliased, and each alias is followed where it is used.
-    fn root(&mut self, root: &Arc<Node>, problems: &mut Problems<'_>) -> Arc<Node> {
-        let mut pass = Pass { variables: self, problems, done: HashMap::new(), path: Vec::new() };
-        let entries = root.entries().iter().map(|entry| {
-            if entry.key.starts_with("x-") && entry.key != "x-muster" {
-                return entry.clone();
-            }
-            pass.entry(entry)
-        });
-        let entries = entries.collect();
-        Arc::new(Node::new(root.place, Value::Map(entries)))
-    }
-}
-
-impl Pass<'_, '_, '_, '_> {
     fn entry(&mut self, entry: &Entry) -> Entry {
         self.path.push(entry.key.chars().take(64).collect());
         let value = self.node(&entry.value);
@@ -194,7 +264,7 @@ impl Pass<'_, '_, '_, '_> {
         if !scalar.text.contains('$') {
             return Arc::clone(node);
         }
-        let Variables { replacing, said } = &mut *self.variables;
+        let replacing = &mut self.replacing;
         let text = match replacing.text(&scalar.text) {
             Ok(text) => text,
             Err(reason) => {
@@ -203,7 +273,7 @@ impl Pass<'_, '_, '_, '_> {
             }
         };
         for name in std::mem::take(&mut replacing.unset) {
-            if said.insert(name.clone()) {
+            if self.reported.insert(name.clone()) {
                 let text = format!("the variable {name} is not set and becomes empty");
                 self.problems.warn_at(node.place, &self.path.join("."), text);
             }

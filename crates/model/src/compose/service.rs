@@ -24,6 +24,13 @@ pub(super) struct Context<'c> {
     pub(super) spent: &'c Cell<usize>,
 }
 
+impl Context<'_> {
+    /// A variable as the file that contains `at` sees it.
+    pub(super) fn variable(&self, name: &str, at: &At, problems: &Problems<'_>) -> Option<String> {
+        super::Fallback(self.env, &*problems.origin(at.place).variables).get(name)
+    }
+}
+
 /// Something of the project that a service needs.
 #[derive(Debug, Clone)]
 pub(super) struct Use {
@@ -64,7 +71,7 @@ pub(super) struct Read {
     pub(super) ports: Vec<(Port, At)>,
 }
 
-/// Reads one service. `None` without an image, which is a problem.
+/// Reads one service. One with errors is still returned, so that its dependants report none of their own.
 pub(super) fn service(
     name: &str,
     at: &At,
@@ -76,8 +83,8 @@ pub(super) fn service(
         context.allow_host_paths || muster::allows_host_paths(extension.as_ref(), problems);
     let context = Context { allow_host_paths, ..*context };
     let image = process::image(at, problems);
-    // Whatever else is wrong is told too; without an image nothing comes of it.
-    let container = ContainerSpec::new(image.clone().or_else(|| "none".parse().ok())?);
+    // A missing image has been reported; the placeholder lets the other keys be checked.
+    let container = ContainerSpec::new(image.or_else(|| "none".parse().ok())?);
     let mut draft = Draft {
         container,
         replicas: None,
@@ -104,20 +111,20 @@ pub(super) fn service(
             "secrets" => mounts::secrets(&value, &mut mounts, problems),
             "configs" => mounts::configs(&value, &mut mounts, problems),
             "x-muster" => muster::service(&value, &mut draft, problems),
-            "image" | "build" | "profiles" | "environment" | "env_file" | "networks" | "container_name" => {}
+            "image" | "build" | "profiles" | "environment" | "env_file" | "networks" => {}
+            "container_name" | "labels" | "label_file" => {}
             _ if process::read(&key, &value, &mut draft, problems) => {}
             _ if surroundings(&key, &value, &mut draft, problems) => {}
             _ => unsupported(&value, &key, keys::SERVICE, &keys::KNOWN, problems),
         }
     }
-    let (env_file, own) = (at.get("env_file"), at.get("environment"));
-    draft.container.env = environment::read(env_file.as_ref(), own.as_ref(), &context, problems);
+    draft.container.env = environment::read(at, &context, problems);
+    draft.container.labels = environment::labels(at, &context, problems);
     attach(at, &mut draft, problems);
     let (list, uses) = mounts.into_sorted(problems);
     draft.container.mounts = list;
     draft.uses.extend(uses);
     check::container_name(at, &draft, problems);
-    image?;
     Some(finished(name, at, draft, published, problems))
 }
 

@@ -1,51 +1,47 @@
-//! A command in one text, cut into words as Compose cuts it: blanks between words, quotes, backslashes. There is no
-//! shell, so what only a shell understands is refused; Compose drops it with all that follows.
+//! Splits a command string into words as Compose does. No shell is involved: the command ends at the first unquoted
+//! shell operator.
 
-/// The words of a text. The error is a sentence.
-pub(super) fn words(text: &str) -> Result<Vec<String>, String> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
+/// The words of a command, and the operator at which it was cut off, if any.
+pub(super) fn words(text: &str) -> Result<(Vec<String>, Option<char>), String> {
+    let (mut words, mut word) = (Vec::new(), None::<String>);
+    // The characters that close the open quote and the open `$(…)` or backtick group.
+    let (mut quote, mut group) = (None, None);
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
-            ' ' | '\t' | '\r' | '\n' => words.extend(word.take()),
-            '\\' => {
+            '\\' if quote != Some('\'') => {
                 let next = chars.next().ok_or("ends with a backslash")?;
-                word.get_or_insert_default().push(next);
+                word.get_or_insert_default().push(match next {
+                    'n' => '\n',
+                    't' => '\t',
+                    other => other,
+                });
             }
-            '\'' => {
+            _ if quote == Some(c) => quote = None,
+            _ if quote.is_some() => word.get_or_insert_default().push(c),
+            '\'' | '"' if group != Some(')') => {
+                quote = Some(c);
+                word.get_or_insert_default();
+            }
+            ' ' | '\t' | '\r' | '\n' if group.is_none() => words.extend(word.take()),
+            ';' | '&' | '|' | '<' | '>' if group.is_none() => {
+                // The 2 of `2>` belongs to the operator.
+                words.extend(word.filter(|word| c != '>' || !word.starts_with(|c: char| c.is_ascii_digit())));
+                return Ok((words, Some(c)));
+            }
+            _ => {
                 let word = word.get_or_insert_default();
-                quoted(&mut chars, word, '\'')?;
+                group = match (group, c) {
+                    (None, '`') => Some('`'),
+                    (None, '(') if word.ends_with('$') => Some(')'),
+                    _ => group.filter(|end| *end != c),
+                };
+                word.push(c);
             }
-            '"' => {
-                let word = word.get_or_insert_default();
-                quoted(&mut chars, word, '"')?;
-            }
-            ';' | '&' | '|' | '<' | '>' => {
-                return Err(format!(
-                    "no shell runs it, so that {c} would mean nothing; write [\"sh\", \"-c\", \"…\"], or quote it"
-                ));
-            }
-            c => word.get_or_insert_default().push(c),
         }
     }
     words.extend(word);
-    Ok(words)
-}
-
-/// Up to the closing quote. Within double quotes a backslash takes the next character as it is.
-fn quoted(chars: &mut std::str::Chars<'_>, word: &mut String, quote: char) -> Result<(), String> {
-    while let Some(c) = chars.next() {
-        match c {
-            c if c == quote => return Ok(()),
-            '\\' if quote == '"' => match chars.next() {
-                Some(next) => word.push(next),
-                None => break,
-            },
-            c => word.push(c),
-        }
-    }
-    Err(format!("has no closing {quote}"))
+    quote.or(group).map_or(Ok((words, None)), |end| Err(format!("has no closing {end}")))
 }
 
 #[cfg(test)]
@@ -67,17 +63,17 @@ mod tests {
             ("$HOME `x` $(y)", vec!["$HOME", "`x`", "$(y)"]),
             ("a#b # c", vec!["a#b", "#", "c"]),
         ] {
-            assert_eq!(words(text).unwrap(), result, "{text}");
+            assert_eq!(words(text).unwrap().0, result, "{text}");
         }
     }
 
     #[test]
-    fn what_only_a_shell_understands_is_refused() {
+    fn a_command_ends_at_a_shell_operator() {
         for text in ["a; b", "a && b", "a | b", "a > b", "a < b"] {
-            assert!(words(text).unwrap_err().contains("no shell runs it"), "{text}");
+            assert!(matches!(words(text), Ok((words, Some(_))) if words == ["a"]), "{text}");
         }
         assert_eq!(words("a 'b").unwrap_err(), "has no closing '");
-        assert_eq!(words("a \"b\\").unwrap_err(), "has no closing \"");
+        assert_eq!(words("a \"b").unwrap_err(), "has no closing \"");
         assert_eq!(words("a\\").unwrap_err(), "ends with a backslash");
     }
 }

@@ -98,7 +98,7 @@ struct Decimal {
 impl Decimal {
     fn times(&self, unit: u128) -> Option<u128> {
         let whole = u128::from(self.whole).checked_mul(unit)?;
-        let part = u128::from(self.fraction).checked_mul(unit)?.div_ceil(1_000_000_000);
+        let part = u128::from(self.fraction).checked_mul(unit)? / 1_000_000_000;
         whole.checked_add(part)
     }
 }
@@ -126,11 +126,7 @@ pub(super) fn absolute_path(text: &str) -> Result<String, String> {
     if text.len() > 4096 || text.chars().any(char::is_control) {
         return Err(format!("{} has control characters or more than 4096 bytes", shown(text)));
     }
-    let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
-    if parts.contains(&"..") {
-        return Err(format!("{} must not hold \"..\"", shown(text)));
-    }
-    Ok(format!("/{}", parts.join("/")))
+    Ok(super::origin::clean(text))
 }
 
 /// Permission bits as YAML and people write them: `0440`, `0o440`, `"0440"`, `440` in octal.
@@ -210,8 +206,9 @@ mod tests {
     #[test]
     fn paths_are_absolute_and_lead_where_they_say() {
         assert_eq!(absolute_path("/a//b/./c/"), Ok("/a/b/c".to_owned()));
+        assert_eq!(absolute_path("/a/../../b"), Ok("/b".to_owned()));
         assert_eq!(absolute_path("/"), Ok("/".to_owned()));
-        for text in ["", "a", "./a", "/a/../b", "/a\n"] {
+        for text in ["", "a", "./a", "/a\n"] {
             assert!(absolute_path(text).is_err(), "{text:?}");
         }
     }

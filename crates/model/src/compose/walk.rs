@@ -93,6 +93,39 @@ impl At {
         }
     }
 
+    /// A path on the deploying machine, rebased from the file that names it to the project directory.
+    pub(super) fn file_path(&self, problems: &mut Problems<'_>) -> Option<String> {
+        let path = self.text(problems)?;
+        Some(problems.origin(self.node.place).resolve(&path))
+    }
+
+    /// The value under a key that must be present.
+    pub(super) fn require(&self, key: &str, problems: &mut Problems<'_>) -> Option<Self> {
+        let value = self.get(key);
+        if value.is_none() {
+            problems.error(self, format!("missing required key {key}"));
+        }
+        value
+    }
+
+    /// Reports the keys of a map that are neither known nor extensions.
+    pub(super) fn check_keys(&self, known: &[&str], problems: &mut Problems<'_>) {
+        for (key, value) in self.entries(problems).iter().filter(|(key, _)| !known.contains(&key.as_str())) {
+            super::service::unsupported(value, key, &[], known, problems);
+        }
+    }
+
+    /// The value of an unquoted integer in any YAML notation, such as `0x10` or `1_000`.
+    pub(super) fn yaml_integer(&self) -> Option<i128> {
+        let Value::Scalar(scalar) = &self.node.value else { return None };
+        if let Meaning::Int(number) = scalar.meaning() { Some(number) } else { None }
+    }
+
+    /// A scalar's text, with a YAML integer in decimal notation.
+    pub(super) fn numeric_text(&self, problems: &mut Problems<'_>) -> Option<String> {
+        self.yaml_integer().map(|number| number.to_string()).or_else(|| self.text(problems))
+    }
+
     /// A list of texts.
     pub(super) fn texts(&self, problems: &mut Problems<'_>) -> Vec<String> {
         self.items(problems).iter().filter_map(|item| item.text(problems)).collect()
@@ -109,7 +142,7 @@ impl At {
 
     /// A whole number between two others, both included.
     pub(super) fn number(&self, least: u64, most: u64, problems: &mut Problems<'_>) -> Option<u64> {
-        let text = self.text(problems)?;
+        let text = self.numeric_text(problems)?;
         match text.trim().parse::<u64>() {
             Ok(number) if (least..=most).contains(&number) => Some(number),
             Ok(_) | Err(_) => {
@@ -136,7 +169,7 @@ impl At {
 
     /// A size such as `512m`, in bytes.
     pub(super) fn bytes(&self, problems: &mut Problems<'_>) -> Option<u64> {
-        let text = self.text(problems)?;
+        let text = self.numeric_text(problems)?;
         values::bytes(&text).map_err(|reason| problems.error(self, reason)).ok()
     }
 

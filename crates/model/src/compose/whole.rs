@@ -31,7 +31,9 @@ pub(super) fn project(
     let extension = root.get("x-muster");
     let allow_host_paths = muster::allows_host_paths(extension.as_ref(), problems);
     let spent = Cell::new(0);
-    let context = Context { env: input.env, env_files, allow_host_paths, spent: &spent };
+    let predefined = read::predefined(input);
+    let env = super::Fallback(&predefined, input.env);
+    let context = Context { env: &env, env_files, allow_host_paths, spent: &spent };
     let sections = sections(&root, problems);
     let name = project_name(input, sections.name.as_ref(), problems);
     let services = services(input, sections.services.as_ref(), &context, problems);
@@ -82,11 +84,12 @@ fn project_name(input: &Input<'_>, at: Option<&At>, problems: &mut Problems<'_>)
         problems.error_of_all("the project has no name; write name: at the top of the file");
         return None;
     };
-    let name = at.text(problems)?;
-    if !is_name(&name) {
-        problems.error(at, bad_name(&name));
+    let written = at.text(problems)?;
+    let name = super::declared_name(input);
+    if name.is_none() {
+        problems.error(at, bad_name(&written));
     }
-    Some(name)
+    name
 }
 
 /// The services whose profiles are on.

@@ -35,25 +35,39 @@ pub(super) struct Sources {
 
 /// Reads what the flags mean.
 pub(super) fn read(args: &ComposeArgs) -> Result<Sources, Failure> {
-    let paths = match args.files.is_empty() {
-        true => found(Path::new("."))?,
-        false => args.files.clone(),
-    };
-    let files = paths.iter().map(|path| text_of(path)).collect::<Result<Vec<_>, _>>()?;
+    let mut known = Known::default();
+    // The first env file can choose the Compose files, whose directory can have a `.env` of its own.
+    known.load(args, &directory_of(&args.files))?;
+    let paths = compose_files(args, &known)?;
     let directory = directory_of(&paths);
-    let known = Known { from_files: dotenv_values(args, &directory)?, asked: RefCell::default() };
+    if directory != directory_of(&args.files) {
+        known.load(args, &directory)?;
+    }
+    let files = paths.iter().map(|path| text_of(path)).collect::<Result<Vec<_>, _>>()?;
     let named = |name: &str| known.peek(name).filter(|value| !value.is_empty());
     let wanted = args.project.clone().or_else(|| named("COMPOSE_PROJECT_NAME"));
     if let Some(name) = wanted.as_deref().filter(|name| !model::service::is_name(name)) {
         return Err(Failure::usage(format!("--project: {name:?} is no name of a project"))
             .hint("It has small letters, digits, _ and - inside, and at most 55 characters."));
     }
-    let mut reading =
-        Reading { files: &files, directory: &directory, known: &known, profiles: args.profile.clone() };
+    let texts = Texts { directory: &directory, read: RefCell::default(), failure: RefCell::default() };
+    let mut reading = Reading { files: &files, texts, known: &known, profiles: args.profile.clone() };
+    let project =
+        wanted.or_else(|| reading.with(None, compose::declared_name)).or_else(|| reading.name_of_directory());
     if let Some(list) = named("COMPOSE_PROFILES").filter(|_| args.profile.is_empty()) {
-        reading.profiles = reading.of_environment(&list);
+        reading.profiles = reading.of_environment(project.as_deref(), &list);
     }
-    reading.finish(wanted, args.force)
+    reading.finish(project.as_deref(), args.force)
+}
+
+/// The files of `--file`, else those of `COMPOSE_FILE`, else the default ones.
+fn compose_files(args: &ComposeArgs, known: &Known) -> Result<Vec<PathBuf>, Failure> {
+    if !args.files.is_empty() {
+        return Ok(args.files.clone());
+    }
+    let setting = |name: &str| known.peek(name).filter(|value| !value.is_empty());
+    let Some(list) = setting("COMPOSE_FILE") else { return found(Path::new(".")) };
+    Ok(list.split(setting("COMPOSE_PATH_SEPARATOR").as_deref().unwrap_or(":")).map(PathBuf::from).collect())
 }
 
 /// The Compose file of a directory or of one above it, with its override file.
@@ -85,7 +99,7 @@ fn text_of(path: &Path) -> Result<TextFile, Failure> {
         "stdin" => taken(std::io::stdin().lock(), "standard input", limit)?,
         name => content(path, name, limit)?,
     };
-    Ok(TextFile { text: utf8(bytes, &name)?, name })
+    Ok(TextFile { text: decode(&bytes, &name)?, name })
 }
 
 fn content(path: &Path, what: &str, limit: u64) -> Result<Vec<u8>, Failure> {
@@ -103,9 +117,26 @@ fn taken(source: impl Read, what: &str, limit: u64) -> Result<Vec<u8>, Failure> 
     Ok(bytes)
 }
 
-fn utf8(bytes: Vec<u8>, what: &str) -> Result<String, Failure> {
-    String::from_utf8(bytes)
-        .map_err(|_| Failure::new(Kind::Content, format!("{} is no text (UTF-8)", safe(what))))
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in a legacy encoding.
+fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
+    let invalid = |cause: String| {
+        Failure::new(Kind::Content, format!("{}:{cause}; save the file as UTF-8", safe(what)))
+    };
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok().filter(|_| rest.is_empty()).ok_or_else(|| invalid(" invalid UTF-16".to_owned()))
+    };
+    let is_invalid =
+        |line: &[u8]| str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#");
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
+            Some(index) => Err(invalid(format!("{}: invalid UTF-8", index + 1))),
+            None => Ok(String::from_utf8_lossy(bytes).into_owned()),
+        },
+    }
 }
 
 fn unreadable(what: &str, error: &std::io::Error) -> Failure {
@@ -117,6 +148,7 @@ fn unreadable(what: &str, error: &std::io::Error) -> Failure {
 }
 
 /// Values of variables: of this process, then those of `.env` or of the files that were named instead.
+#[derive(Default)]
 struct Known {
     from_files: BTreeMap<String, String>,
     /// What was asked for, which is what is sent.
@@ -124,6 +156,22 @@ struct Known {
 }
 
 impl Known {
+    /// Adds the variables of the env files. Those already known keep their values.
+    fn load(&mut self, args: &ComposeArgs, directory: &Path) -> Result<(), Failure> {
+        let mut values = BTreeMap::new();
+        for path in env_files(args, directory) {
+            let env = compose::Fallback(&Process, &self.from_files);
+            dotenv::parse_into(&read_text(&path)?, dotenv::Format::Usual, &env, &mut values).map_err(
+                |error| {
+                    Failure::new(Kind::Content, safe(&format!("{}: {error}", path.display())).to_string())
+                },
+            )?;
+        }
+        values.append(&mut self.from_files);
+        self.from_files = values;
+        Ok(())
+    }
+
     fn peek(&self, name: &str) -> Option<String> {
         Process.get(name).or_else(|| self.from_files.get(name).cloned())
     }
@@ -147,69 +195,96 @@ impl Lookup for Process {
     }
 }
 
-fn dotenv_values(args: &ComposeArgs, directory: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let usual = directory.join(".env");
-    let paths = match args.env_file.is_empty() {
-        true if usual.is_file() => vec![usual],
-        true => Vec::new(),
-        false => args.env_file.clone(),
-    };
-    let mut values = BTreeMap::new();
-    for path in paths {
-        let name = path.display().to_string();
-        let text = utf8(content(&path, &name, compose::MAX_TEXT as u64)?, &name)?;
-        let read = dotenv::parse(&text, dotenv::Format::Usual, &Process);
-        values
-            .extend(read.map_err(|error| Failure::new(Kind::Content, format!("{}: {error}", safe(&name))))?);
+/// The files of `--env-file`, else those of `COMPOSE_ENV_FILES`, else `.env` unless `COMPOSE_DISABLE_ENV_FILE` is true.
+fn env_files(args: &ComposeArgs, directory: &Path) -> Vec<PathBuf> {
+    if !args.env_file.is_empty() {
+        return args.env_file.clone();
     }
-    Ok(values)
+    if let Some(list) = Process.get("COMPOSE_ENV_FILES").filter(|list| !list.is_empty()) {
+        return list.split(',').filter(|path| !path.is_empty()).map(PathBuf::from).collect();
+    }
+    let disable = Process.get("COMPOSE_DISABLE_ENV_FILE").unwrap_or_default().to_ascii_lowercase();
+    let path = directory.join(".env");
+    let is_read = !matches!(disable.as_str(), "1" | "t" | "true") && path.exists() && !path.is_dir();
+    is_read.then_some(path).into_iter().collect()
+}
+
+fn read_text(path: &Path) -> Result<String, Failure> {
+    let name = path.display().to_string();
+    decode(&content(path, &name, compose::MAX_TEXT as u64)?, &name)
+}
+
+/// Text files that Compose files name, read when the loader asks for them.
+struct Texts<'a> {
+    directory: &'a Path,
+    /// What has been read, which is what is sent.
+    read: RefCell<BTreeMap<String, String>>,
+    /// Why a file that exists could not be read.
+    failure: RefCell<Option<Failure>>,
+}
+
+impl Texts<'_> {
+    /// Resolves a path against the project directory, or against the home directory after `~/`.
+    fn path(&self, text: &str) -> PathBuf {
+        match (text.strip_prefix("~/"), std::env::var_os("HOME")) {
+            (Some(rest), Some(home)) => Path::new(&home).join(rest),
+            _ => self.directory.join(text).components().filter(|part| *part != Component::CurDir).collect(),
+        }
+    }
+}
+
+impl Lookup for Texts<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        let mut read = self.read.borrow_mut();
+        if !read.contains_key(name) {
+            let path = Some(self.path(name)).filter(|path| path.exists() && !path.is_dir())?;
+            let text = read_text(&path).map_err(|failure| self.failure.replace(Some(failure))).ok()?;
+            read.insert(name.to_owned(), text);
+        }
+        read.get(name).cloned()
+    }
 }
 
 /// Compose files while what they ask for is gathered.
 struct Reading<'a> {
     files: &'a [TextFile],
-    directory: &'a Path,
+    texts: Texts<'a>,
     known: &'a Known,
     profiles: Vec<String>,
 }
 
 impl Reading<'_> {
-    fn finish(&self, wanted: Option<String>, force: bool) -> Result<Sources, Failure> {
-        let none = BTreeMap::new();
-        let project = match wanted {
-            Some(name) => Some(name),
-            // The name that the files give is theirs to answer for: what is wrong with it has a line.
-            None if self.with(None, &none, compose::declared_name).is_some() => None,
-            None => self.name_of_directory(),
-        };
-        let project = project.as_deref();
+    fn finish(&self, project: Option<&str>, force: bool) -> Result<Sources, Failure> {
         let mut deploy = Deploy {
             files: self.files.to_vec(),
             profiles: self.profiles.clone(),
             force,
             ..Deploy::default()
         };
-        let references = self.with(project, &none, compose::references).map_err(told)?;
-        for reference in references {
+        let references = self.with(project, compose::references);
+        if let Some(failure) = self.texts.failure.take() {
+            return Err(failure);
+        }
+        for reference in references.map_err(told)? {
             self.add(&reference, &mut deploy)?;
         }
         // Files with variables use variables in turn, so only now all are known.
-        let read = self.with(project, &deploy.env_files, compose::parse).map_err(told)?;
+        let read = self.with(project, compose::parse).map_err(told)?;
+        deploy.env_files = self.texts.read.take();
         let of_secrets = read.secrets.into_iter().filter_map(|secret| match secret.source {
             SecretSource::Variable(name) => Some(name),
             SecretSource::File(_) | SecretSource::Stored(_) => None,
         });
         let mut names = self.known.asked.borrow().clone();
         names.extend(of_secrets);
-        names.extend(self.files.iter().flat_map(|file| compose::variables(&file.text)));
         deploy.variables =
             names.into_iter().filter_map(|name| Some((name.clone(), self.known.peek(&name)?))).collect();
         Ok(Sources { project: read.name, deploy })
     }
 
     /// The environment names profiles for many projects at once: those that this one does not have are told and left out.
-    fn of_environment(&self, list: &str) -> Vec<String> {
-        let there = self.with(None, &BTreeMap::new(), compose::profiles);
+    fn of_environment(&self, project: Option<&str>, list: &str) -> Vec<String> {
+        let there = self.with(project, compose::profiles);
         let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
         let (known, unknown): (Vec<&str>, Vec<&str>) =
             names.partition(|name| *name == "*" || there.contains(*name));
@@ -220,23 +295,24 @@ impl Reading<'_> {
     }
 
     fn name_of_directory(&self) -> Option<String> {
-        let directory = std::fs::canonicalize(self.directory).ok()?;
+        let directory = std::fs::canonicalize(self.texts.directory).ok()?;
         compose::project_name(directory.file_name()?.to_str()?)
     }
 
-    fn with<T>(
-        &self,
-        project: Option<&str>,
-        env_files: &BTreeMap<String, String>,
-        then: impl FnOnce(&Input<'_>) -> T,
-    ) -> T {
+    fn with<T>(&self, project: Option<&str>, then: impl FnOnce(&Input<'_>) -> T) -> T {
         let files: Vec<SourceFile<'_>> =
             self.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
-        then(&Input { files: &files, env: self.known, profiles: &self.profiles, project, env_files })
+        then(&Input {
+            files: &files,
+            env: self.known,
+            profiles: &self.profiles,
+            project,
+            env_files: &self.texts,
+        })
     }
 
     fn add(&self, reference: &compose::Reference, deploy: &mut Deploy) -> Result<(), Failure> {
-        let path = self.path(&reference.path);
+        let path = self.texts.path(&reference.path);
         let limit = match reference.kind {
             ReferenceKind::EnvFile => compose::MAX_TEXT as u64,
             ReferenceKind::Secret | ReferenceKind::Config => MAX_CONTENT,
@@ -248,19 +324,11 @@ impl Reading<'_> {
         let bytes = content(&path, &what, limit).map_err(|failure| failure.at(&safe(&reference.named_at)))?;
         let key = reference.path.clone();
         match reference.kind {
-            ReferenceKind::EnvFile => drop(deploy.env_files.insert(key, utf8(bytes, &what)?)),
+            ReferenceKind::EnvFile => drop(self.texts.read.borrow_mut().insert(key, decode(&bytes, &what)?)),
             ReferenceKind::Secret => drop(deploy.secret_files.insert(key, STANDARD.encode(bytes))),
             ReferenceKind::Config => drop(deploy.config_files.insert(key, STANDARD.encode(bytes))),
         }
         Ok(())
-    }
-
-    /// A path as the files have it: from their directory, or from home.
-    fn path(&self, text: &str) -> PathBuf {
-        match (text.strip_prefix("~/"), std::env::var_os("HOME")) {
-            (Some(rest), Some(home)) => Path::new(&home).join(rest),
-            _ => self.directory.join(text).components().filter(|part| *part != Component::CurDir).collect(),
-        }
     }
 }
 
