@@ -239,6 +239,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_http_check_sends_its_host_and_headers() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let headers = [("Host", "shop.test"), ("X-Probe", "1")]
+            .map(|(name, value)| (name.to_owned(), host_proto::Secret::new(value)));
+        let health = Health { headers: headers.into(), ..Health::default() };
+        let serve = async {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, String::new());
+            stream.write_all(b"HTTP/1.1 200 OK\r\n").await.unwrap();
+            stream.read_to_string(&mut request).await.unwrap();
+            request
+        };
+        let (_, request) = tokio::join!(status(listener.local_addr().unwrap(), "/", &health), serve);
+        assert!(
+            request.ends_with("Host: shop.test\r\nX-Probe: 1\r\n\r\n") && !request.contains("127.0.0.1"),
+            "{request}"
+        );
+    }
+
+    #[tokio::test]
     async fn r68_a_replica_is_healthy_by_its_answers_and_unhealthy_without() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -267,8 +286,8 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let at = listener.local_addr().unwrap();
             tokio::spawn(server(listener, answer));
-            assert_eq!(status(at, "/health").await, expected, "{answer}");
-            assert_eq!(status(at, "/a b\r\nX: y").await, None);
+            assert_eq!(status(at, "/health", &Health::default()).await, expected, "{answer}");
+            assert_eq!(status(at, "/a b\r\nX: y", &Health::default()).await, None);
         }
         assert!(is_expected(302, &[]) && !is_expected(500, &[]) && is_expected(500, &[500]));
     }

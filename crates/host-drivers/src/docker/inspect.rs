@@ -84,3 +84,17 @@ fn details(found: ContainerInspectResponse) -> Details {
         resolved_image: None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_healthy_container_shows_no_earlier_health_check_error() {
+        let error = |status: &str| {
+            let health = serde_json::json!({"Status": status, "Log": [{"ExitCode": -1, "Output": "engine restarted"}]});
+            super::details(serde_json::from_value(serde_json::json!({"State": {"Health": health}})).unwrap())
+                .error
+        };
+        assert_eq!(error("healthy"), None);
+        assert_eq!(error("unhealthy").as_deref(), Some("health check: engine restarted"));
+    }
+}

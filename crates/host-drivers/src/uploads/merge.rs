@@ -129,7 +129,7 @@ impl Merge {
             let mounted = upload.writable && path == base;
             match self.install(&path, &mut entry, mounted, database) {
                 Err(error) if error.kind() == ErrorKind::NotADirectory => {
-                    drop(self.kept.insert(path.clone()))
+                    self.kept.insert(path.clone());
                 }
                 other => other?,
             }

@@ -43,10 +43,16 @@ impl World {
         let files = FilePlaces { files: root.path().join("files"), secrets: root.path().join("secrets") };
         let tag = format!("{}x{third}", std::process::id());
         let host: HostId = format!("hst_{tag}").parse().unwrap();
-        let options =
-            EngineOptions { socket, host, files: files.clone(), allow_host_paths: vec!["/usr/share".into()] };
+        let options = EngineOptions {
+            socket,
+            host,
+            files: files.clone(),
+            allow_host_paths: vec!["/usr/share".into()],
+            host_access_file: None,
+        };
         let engine = Arc::new(Engine::connect(options).await.unwrap());
-        let hands = Hands { engine: Arc::clone(&engine), files: Files::new(files) };
+        let hands =
+            Hands { engine: Arc::clone(&engine), files: Files::new(files), uploads: Default::default() };
         let mut desired = DesiredState::empty("epoch", 1);
         desired.dns.domain = "internal".to_owned();
         desired.removals =

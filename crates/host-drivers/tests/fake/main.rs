@@ -21,7 +21,13 @@ use serde_json::{Value, json};
 async fn connect(fake: &Fake) -> Result<Arc<Engine>, Trouble> {
     let files = FilePlaces { files: "/nowhere/files".into(), secrets: "/nowhere/secrets".into() };
     let host = "hst_1".parse().unwrap();
-    let options = EngineOptions { socket: fake.socket(), host, files, allow_host_paths: Vec::new() };
+    let options = EngineOptions {
+        socket: fake.socket(),
+        host,
+        files,
+        allow_host_paths: Vec::new(),
+        host_access_file: None,
+    };
     Engine::connect(options).await.map(Arc::new)
 }
 
@@ -373,9 +379,12 @@ async fn r44_an_image_is_pulled_by_digest_with_the_credential_of_its_registry_al
     let registry = json!({"auth": [auth("other.example"), auth("r.example:5000")]});
     let registry = serde_json::from_value(registry).unwrap();
     let mut said = Vec::new();
-    engine.pull("r.example:5000/app@sha256:cd", &registry, |line| said.push(line.to_owned())).await.unwrap();
+    engine
+        .pull("r.example:5000/app@sha256:cd", &registry, None, |line| said.push(line.to_owned()))
+        .await
+        .unwrap();
     assert_eq!(said, ["latest: Pulling from app", "Digest: sha256:cd"]);
-    engine.pull("elsewhere.example/app:2", &registry, |_| {}).await.unwrap();
+    engine.pull("elsewhere.example/app:2", &registry, None, |_| {}).await.unwrap();
     let asked: Vec<String> = fake.asked().into_iter().filter(|line| line.contains("images/create")).collect();
     assert!(
         asked[0].contains("fromImage=r.example%3A5000%2Fapp&") && asked[0].contains("tag=sha256%3Acd"),
@@ -401,7 +410,7 @@ async fn an_error_in_the_middle_of_a_pull_is_an_error_in_the_registrys_words() {
     for (answer, expected) in cases {
         fake.on("POST /v1.41/images/create", answer);
         let engine = connect(&fake).await.unwrap();
-        let trouble = engine.pull("app:1", &Default::default(), |_| {}).await.unwrap_err();
+        let trouble = engine.pull("app:1", &Default::default(), None, |_| {}).await.unwrap_err();
         assert_eq!((trouble.text.as_str(), trouble.kind), (expected, TroubleKind::Retry));
     }
 }

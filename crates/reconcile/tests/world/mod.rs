@@ -144,6 +144,7 @@ impl World {
 
     fn act(&mut self, action: &Action) -> Result<(), String> {
         match action {
+            Action::SyncUploads { .. } => panic!("these states have no uploads"),
             Action::CreateNetwork { network, name } => make(self.networks(), network.as_str(), name),
             Action::CreateVolume { volume, name } => make(self.volumes(), volume.as_str(), name),
             Action::RemoveNetwork { name } => {
@@ -261,6 +262,7 @@ pub(crate) fn container(spec: &ReplicaSpec, id: &str) -> Container {
         volumes: BTreeSet::new(),
         files: BTreeSet::new(),
         details: None,
+        anonymous_volumes: Default::default(),
     }
 }
 

@@ -11,6 +11,7 @@ fn options() -> EngineOptions {
         host: "hst_1".parse().unwrap(),
         files: FilePlaces { files: "/var/lib/5050/files".into(), secrets: "/run/5050/secrets".into() },
         allow_host_paths: vec!["/usr".into()],
+        host_access_file: None,
     }
 }
 
