@@ -13,6 +13,7 @@ use crate::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 mod check;
 mod deploy;
 pub mod dotenv;
+mod engine;
 mod environment;
 mod extends;
 mod files;
@@ -21,6 +22,7 @@ mod health;
 mod include;
 mod interpolate;
 mod keys;
+mod link;
 mod merge;
 mod mounts;
 mod muster;
@@ -48,7 +50,7 @@ const MAX_LOADED: u16 = 512;
 /// The most services of a project.
 pub const MAX_SERVICES: usize = 200;
 /// The most published ports of a service.
-pub const MAX_PORTS: usize = 256;
+pub const MAX_PORTS: usize = 4096;
 /// The longest value of a variable, and the most text that variables and aliases may make of the files, in bytes.
 pub const MAX_EXPANDED: usize = 8 << 20;
 
@@ -130,6 +132,10 @@ pub struct Service {
     pub name: String,
     /// What it runs.
     pub spec: ServiceSpec,
+    /// Whether `x-muster.allow_host_paths` is set for it or for the project.
+    pub allow_host_paths: bool,
+    /// Whether its update order is fixed. Otherwise it is [`ServiceSpec::default_order`].
+    pub explicit_order: bool,
     /// The file that names it last.
     pub file: String,
     /// Where, from 1.
@@ -236,7 +242,8 @@ pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
 
 /// The last non-empty `name:` of the files, normalized as by [`project_name`].
 pub fn declared_name(input: &Input<'_>) -> Option<String> {
-    project_name(&read::name(input)?)
+    let name = read::name(input)?;
+    if crate::service::is_name(&name) { Some(name) } else { project_name(&name) }
 }
 
 /// The profiles that services of the files have; none when the files cannot be read: [`parse`] says why.

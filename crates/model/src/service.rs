@@ -34,8 +34,9 @@ pub const FORMAT: u32 = 1;
 pub const ANY_HOST: &str = "*";
 /// The most replicas of a service.
 pub const MAX_REPLICAS: u32 = 1000;
-/// The longest name of a project, a service, a network or a volume, in bytes. `<service>-<number>` is a label of DNS,
-/// which has at most 63.
+/// The longest name of a service, network, volume, secret or config, in bytes.
+pub const MAX_RESOURCE_NAME: usize = 100;
+/// The longest name of a project, in bytes.
 pub const MAX_NAME: usize = 55;
 
 /// What a service is to run.
@@ -272,14 +273,20 @@ pub fn shared_volumes(replicas: u32, volumes: &[&str], host: Option<&str>) -> Op
     (replicas > 1).then_some(words)
 }
 
-/// Whether a text can name a project, a service, a network, a volume or a file of a project:
-/// `[a-z0-9]([a-z0-9_-]*[a-z0-9])?` with at most [`MAX_NAME`] bytes. Names go into names of DNS and of containers.
+/// Whether a text can name a service, network, volume, secret or config: `[a-zA-Z0-9._-]+` as in Compose, with at most
+/// [`MAX_RESOURCE_NAME`] bytes and not only dots.
+pub fn is_resource_name(text: &str) -> bool {
+    text.len() <= MAX_RESOURCE_NAME
+        && text.bytes().any(|byte| byte != b'.')
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// Whether a text can name a project: `[a-z0-9][a-z0-9_-]*` as in Compose, with at most [`MAX_NAME`] bytes.
 pub fn is_name(text: &str) -> bool {
     let plain = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
     text.len() <= MAX_NAME
         && bytes.first().is_some_and(plain)
-        && bytes.last().is_some_and(plain)
         && bytes.iter().all(|byte| plain(byte) || matches!(byte, b'_' | b'-'))
 }
 

@@ -63,8 +63,8 @@ pub(super) async fn set(
     caller.require(Role::Operator)?;
     let project = project_name(&project)?;
     let field = |text: String| ApiError::unprocessable(Some("content".to_owned()), text);
-    if !model::service::is_name(&name) {
-        let text = "a secret's name has small letters, digits, _ and - inside, and at most 55 characters";
+    if !model::service::is_resource_name(&name) {
+        let text = "invalid secret name; use up to 100 letters, digits, dots, underscores and hyphens";
         return Err(ApiError::parameter("name", text));
     }
     let bytes = STANDARD.decode(&body.content).map_err(|_| field("content must be base64".to_owned()))?;

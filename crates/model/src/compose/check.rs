@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::networks::DEFAULT;
+use super::networks::{self, DEFAULT};
 use super::problem::Problems;
 use super::service::{Draft, Read, Use, UseKind};
 use super::walk::{At, shown};
 use super::{Config, Project, Secret, Service};
-use crate::service::{Condition, NetworkSpec, Port, Shared, VolumeSpec};
+use crate::service::{Condition, Mount, MountSource, NetworkSpec, Port, Shared, VolumeSpec, bind};
 
 /// What a project has under its names. A value that could not be read is still known.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) struct Known {
 pub(super) fn project(
     name: String,
     services: BTreeMap<String, Option<Read>>,
-    known: Known,
+    mut known: Known,
     problems: &mut Problems<'_>,
 ) -> Option<Project> {
     let names: BTreeMap<&str, bool> =
@@ -35,15 +35,34 @@ pub(super) fn project(
     circles(&on, problems);
     colliding_ports(&on, problems);
     conditions(&on, problems);
+    let default = NetworkSpec { name: DEFAULT.to_owned(), ..NetworkSpec::default() };
+    known.networks.entry(DEFAULT.to_owned()).or_insert(default);
+    fixed_addresses(&on, &known, problems);
     let mut list = Vec::new();
-    for Read { name, at, mut spec, .. } in services.into_values().flatten() {
+    for Read { name, at, mut spec, allow_host_paths, explicit_order, .. } in services.into_values().flatten()
+    {
         // What is not required and not there is no dependency.
         spec.depends_on.retain(|dependency| used.services.contains(&dependency.service));
-        list.push(Service { name, spec, file: problems.file_name(at.place), line: at.place.line });
+        spec.container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        for mount in &mut spec.container.mounts {
+            bind_relative_volume(mount, &known);
+        }
+        if !explicit_order {
+            spec.update.order = spec.default_order();
+        }
+        list.push(Service {
+            name,
+            spec,
+            allow_host_paths,
+            explicit_order,
+            file: problems.file_name(at.place),
+            line: at.place.line,
+        });
     }
-    let Known { mut networks, volumes, secrets, configs } = known;
-    let default = NetworkSpec { name: DEFAULT.to_owned(), internal: false };
-    networks.entry(DEFAULT.to_owned()).or_insert(default);
+    let Known { networks, mut volumes, secrets, configs } = known;
+    let data = VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() };
+    volumes.insert(data.name.clone(), data);
+    used.volumes = list.iter().flat_map(|service| service.spec.volumes()).map(str::to_owned).collect();
     let kept = |names: &BTreeSet<String>, name: &String| names.contains(name);
     let networks: Vec<_> =
         networks.into_iter().filter(|(n, _)| kept(&used.networks, n)).map(|(_, v)| v).collect();
@@ -61,6 +80,45 @@ pub(super) fn project(
         configs: configs.into_iter().filter(|(n, _)| kept(&used.configs, n)).filter_map(|(_, v)| v).collect(),
         warnings: Vec::new(),
     })
+}
+
+/// A named volume that binds a relative path is a relative bind mount.
+fn bind_relative_volume(mount: &mut Mount, known: &Known) {
+    if let MountSource::Volume { volume, .. } = &mount.source
+        && let Some(volume) = known.volumes.get(volume)
+        && let Some(path) = super::files::bound_path(volume).filter(|path| !path.starts_with('/'))
+    {
+        let path = format!("{path}/{}", mount.subpath.as_deref().unwrap_or_default());
+        let read_only =
+            volume.options.get("o").is_some_and(|words| words.split(',').any(|word| word == "ro"));
+        *mount = Mount::relative(&path, mount.target.clone(), mount.read_only || read_only);
+    }
+}
+
+/// A fixed address lies in its network's subnet and belongs to one service.
+fn fixed_addresses(services: &[&Read], known: &Known, problems: &mut Problems<'_>) {
+    let mut owners = BTreeMap::new();
+    for read in services {
+        for attachment in &read.spec.container.networks {
+            let (Some(address), Some(network)) =
+                (attachment.ipv4_address, known.networks.get(&attachment.network))
+            else {
+                continue;
+            };
+            let problem = match owners.insert((&network.name, address), &read.name) {
+                Some(other) => {
+                    Some(format!("{address} is taken by {}; choose another address", shown(other)))
+                }
+                // A subnet that was invalid is not reported again as missing.
+                None if network.subnet.is_none() && problems.has_errors() => None,
+                None => networks::address_problem(address, network),
+            };
+            let at = read.at.get("networks").and_then(|at| at.get(&network.name)?.get("ipv4_address"));
+            if let (Some(problem), Some(at)) = (problem, at) {
+                problems.error(&at, problem);
+            }
+        }
+    }
 }
 
 /// The names that services use.
@@ -95,7 +153,13 @@ impl Used {
                         self.services.insert(name.clone());
                     }
                     Some(false) if *is_required => {
-                        problems.error(at, format!("the service {} is off by its profiles", shown(name)));
+                        problems.error(
+                            at,
+                            format!(
+                                "the service {} is disabled by its profiles; enable one with --profile",
+                                shown(name)
+                            ),
+                        );
                     }
                     None if *is_required => {
                         problems.error(at, format!("there is no service {}", shown(name)));
@@ -108,7 +172,8 @@ impl Used {
         if is_known {
             into.insert(name.clone());
         } else {
-            problems.error(at, format!("{} does not stand under {section}: at the top", shown(name)));
+            problems
+                .error(at, format!("{} is undefined; declare it in the top-level {section}", shown(name)));
         }
     }
 }
@@ -147,7 +212,7 @@ fn circles(services: &[&Read], problems: &mut Problems<'_>) {
     }
     let place = left.get(chain[0]).map(|read| read.at.get("depends_on").unwrap_or_else(|| read.at.clone()));
     if let Some(at) = place {
-        problems.error(&at, format!("services wait for each other in a circle: {}", chain.join(", ")));
+        problems.error(&at, format!("dependency cycle: {}", chain.join(", ")));
     }
 }
 
@@ -155,7 +220,7 @@ fn circles(services: &[&Read], problems: &mut Problems<'_>) {
 fn colliding_ports(services: &[&Read], problems: &mut Problems<'_>) {
     let mut by_port: BTreeMap<u16, Vec<(&Read, &Port)>> = BTreeMap::new();
     for read in services {
-        for (port, at) in &read.ports {
+        for (port, at) in read.ports.iter().filter(|(port, _)| port.host != 0) {
             let others = by_port.entry(port.host).or_default();
             let hosts = |other: &Read| (other.spec.placement.host.clone(), read.spec.placement.host.clone());
             let collides = |(other, taken): &&(&Read, &Port)| {
@@ -166,6 +231,8 @@ fn colliding_ports(services: &[&Read], problems: &mut Problems<'_>) {
                 let of = if other.name == read.name { "this service".to_owned() } else { shown(&other.name) };
                 problems
                     .error(at, format!("port {}/{} of the host is taken by {of}", port.host, port.protocol));
+                // One error is enough for a range.
+                break;
             }
             others.push((read, port));
         }
@@ -198,14 +265,8 @@ fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
 /// `container_name:`, which replicas cannot share.
 pub(super) fn container_name(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
     let Some(value) = at.get("container_name").filter(|value| !value.is_null()) else { return };
-    match &draft.replicas {
-        Some((2.., _)) => problems.error(&value, "several replicas cannot have one name; leave it out"),
-        Some(_) | None => {
-            problems.warn(
-                &value,
-                "is not used: names of containers are Muster's own; the service is reached by its name",
-            );
-        }
+    if let Some((2.., _)) = draft.replicas {
+        problems.error(&value, "several replicas cannot have one name; leave it out");
     }
 }
 

@@ -107,7 +107,7 @@ pub(super) fn labels(
         loaded.chain(service.get("labels").map(|at| pairs(&at, problems)).unwrap_or_default())
     {
         if name.starts_with("muster.") {
-            problems.error(&item, "labels that begin with muster. are Muster's own; choose another name");
+            problems.error(&item, "labels that begin with muster. are reserved; choose another name");
         } else if !name.is_empty() {
             labels.insert(name, value.unwrap_or_default());
         } else if value.is_some() {
@@ -247,4 +247,15 @@ fn contents(file: &EnvFile, item: &At, context: &Context<'_>, problems: &mut Pro
         problems.error(item, read::not_found(&file.path));
     }
     text
+}
+
+/// The text of another required file that `item` names.
+pub(super) fn text_file(
+    path: &str,
+    item: &At,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<String> {
+    let file = EnvFile { path: path.to_owned(), required: true, format: Format::Raw };
+    contents(&file, item, context, problems).filter(|text| spend(text.len(), item, context, problems))
 }

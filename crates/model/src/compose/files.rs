@@ -1,18 +1,11 @@
 //! Secrets, configurations and volumes at the top of a file.
 
-use std::collections::BTreeMap;
-
-use host_proto::desired::VolumeKind;
-
 use super::keys;
 use super::problem::Problems;
-use super::service::{Context, bad_name, unsupported};
+use super::service::{Context, check_name, unsupported};
 use super::walk::{At, shown};
 use super::{Config, ConfigSource, Secret, SecretSource};
-use crate::service::{VolumeSpec, is_name};
-
-/// What names of secrets and configurations may have beside what other names have: files keep their dots.
-const MAX_FILE_NAME: usize = 100;
+use crate::service::{VolumeOrigin, VolumeSpec, bind};
 
 /// A secret at the top.
 pub(super) fn secret(name: &str, at: &At, problems: &mut Problems<'_>) -> Option<Secret> {
@@ -51,40 +44,61 @@ pub(super) fn config(
     Some(Config { name: name.to_owned(), source })
 }
 
+/// Whether a network or volume is external, and its name outside the project if it has one.
+pub(super) fn external_name(key: &str, at: &At, problems: &mut Problems<'_>) -> (bool, Option<String>) {
+    let external =
+        at.get("external").filter(|at| !at.is_null() && (at.is_map() || at.boolean(problems) == Some(true)));
+    let named = at.get("name").or_else(|| external.as_ref()?.get("name")).filter(|at| !at.is_off());
+    let name = named.and_then(|at| at.text(problems).inspect(|name| check_name(name, &at, problems)));
+    (external.is_some(), name.or_else(|| external.map(|_| key.to_owned())))
+}
+
 /// A volume at the top.
 pub(super) fn volume(name: &str, at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> VolumeSpec {
-    if !is_name(name) {
-        problems.error(at, bad_name(name));
+    check_name(name, at, problems);
+    if bind::is_bind_volume(name) {
+        problems.error(at, "this name is reserved for relative bind mounts; rename the volume");
     }
-    let mut spec = VolumeSpec { name: name.to_owned(), options: BTreeMap::new() };
+    let (external, engine_name) = external_name(name, at, problems);
+    let origin = if external { VolumeOrigin::External } else { VolumeOrigin::Named };
+    let mut spec = VolumeSpec {
+        name: name.to_owned(),
+        engine_name: engine_name.map(|name| (origin, name)),
+        ..VolumeSpec::default()
+    };
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
+            "name" | "external" => {}
             "driver" => {
-                let driver = value.text(problems).unwrap_or_default();
-                if !matches!(driver.as_str(), "" | "local") {
-                    problems
-                        .error(&value, format!("the driver {} is not supported; local is", shown(&driver)));
-                }
+                spec.driver = value.text(problems).filter(|driver| !matches!(driver.as_str(), "" | "local"))
             }
             "driver_opts" => {
                 for (option, value) in value.entries(problems) {
                     spec.options.extend(value.text(problems).map(|text| (option, text)));
                 }
             }
-            _ => unsupported(&value, &key, keys::VOLUME, &["driver", "driver_opts"], problems),
+            _ => unsupported(
+                &value,
+                &key,
+                keys::VOLUME,
+                &["driver", "driver_opts", "external", "name"],
+                problems,
+            ),
         }
     }
-    match spec.kind() {
-        VolumeKind::HostPath(_) if !context.allow_host_paths => {
-            let text = "is a path of the host; write x-muster: {allow_host_paths: true} at the top of the file, which the \
-                        host must allow too";
-            problems.error(at, text);
-        }
-        VolumeKind::Refused(why) => problems.error(at, format!("driver_opts: {why}")),
-        VolumeKind::HostPath(_) | VolumeKind::Directory | VolumeKind::Memory | VolumeKind::Remote => {}
+    let device = at.get("driver_opts").and_then(|options| options.get("device"));
+    if let (Some(path), Some(at)) = (bound_path(&spec), device) {
+        let path = super::mounts::bind_source(path, &at, context, problems);
+        spec.options.extend(path.map(|path| ("device".to_owned(), path)));
     }
     spec
+}
+
+/// The path behind a local volume with `o: bind`.
+pub(super) fn bound_path(volume: &VolumeSpec) -> Option<&str> {
+    let is_bind = volume.driver.is_none() && volume.options.get("o")?.split(',').any(|word| word == "bind");
+    volume.options.get("device").map(String::as_str).filter(|_| is_bind)
 }
 
 /// Where a file's content is.
@@ -104,8 +118,7 @@ fn sources(at: &At, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source
             "name" => stored_name = value.text(problems),
             "external" if value.is_off() => {}
             "external" if !allowed.contains(&"external") => {
-                problems
-                    .error(&value, "configurations are not kept apart from projects; give file: or content:");
+                problems.error(&value, "external configs are not supported; give file: or content:");
             }
             "external" => {
                 stored_name = stored_name.or_else(|| value.get("name")?.text(problems));
@@ -135,24 +148,13 @@ fn one_source(at: &At, mut sources: Vec<Source>, problems: &mut Problems<'_>) ->
         0 => {
             let is_refused = ["external", "content", "driver"].iter().any(|key| at.get(key).is_some());
             if !is_refused {
-                problems.error(at, "says not where its content is: give file: or environment:");
+                problems.error(at, "missing source; set file or environment");
             }
             None
         }
         _ => {
-            problems.error(at, "says in several ways where its content is; give one");
+            problems.error(at, "has more than one source; keep one");
             None
         }
-    }
-}
-
-fn check_name(name: &str, at: &At, problems: &mut Problems<'_>) {
-    let is_good = name.len() <= MAX_FILE_NAME
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'));
-    if !is_good {
-        let text =
-            "is no name of a file: letters, digits, . _ and -, at most 100 of them, the first no . or -";
-        problems.error(at, format!("{} {text}", shown(name)));
     }
 }

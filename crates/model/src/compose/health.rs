@@ -3,45 +3,53 @@
 use std::collections::BTreeMap;
 
 use super::problem::Problems;
-use super::service::unsupported;
+use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 use crate::service::{Check, Health};
 
 /// The most failures in a row that may be waited for.
-const MAX_RETRIES: u32 = 1000;
+const MAX_RETRIES: u32 = 1_000_000;
 
-/// `healthcheck:`. `None` leaves the image's own check.
-pub(super) fn read(at: &At, problems: &mut Problems<'_>) -> Option<Health> {
+/// `healthcheck:`. Without a `test` it adjusts the image's own check.
+pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
     const KNOWN: [&str; 7] =
         ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
-    let mut check = None;
-    let mut is_off = false;
+    const NANOS: u64 = 1_000_000;
+    let (mut check, mut is_off, mut start_interval_ms) = (None, false, 0);
     let mut times = Health::new(Check::None);
     for (key, value) in at.entries(problems) {
         match key.as_str() {
-            _ if value.is_null() => {}
+            _ if value.node.is_nothing() => {}
             "test" => check = test(&value, problems),
             "disable" => is_off = value.boolean(problems).unwrap_or(false),
-            "start_interval" => {
-                problems.warn(&value, "replicas are checked every interval from the start on");
-            }
+            "start_interval" => set_ms(&value, &mut start_interval_ms, problems),
             _ if time(&key, &value, &mut times, problems) => {}
             _ => unsupported(&value, &key, &[], &KNOWN, problems),
         }
     }
     if is_off {
-        return Some(Health::new(Check::None));
+        draft.container.health = Some(Health::new(Check::None));
+        return;
     }
-    match check {
-        Some(check) => Some(Health { check, ..times }),
-        None => {
-            if at.get("test").is_none() && !at.is_off() {
-                let text = "has no test; without one the image's own check stands, with its own times";
-                problems.error(at, text);
-            }
-            None
+    let mut fields = vec![("start_interval", "StartInterval", start_interval_ms * NANOS)];
+    if check.is_none() {
+        fields.extend([
+            ("interval", "Interval", times.interval_ms * NANOS),
+            ("timeout", "Timeout", times.timeout_ms * NANOS),
+            ("start_period", "StartPeriod", times.start_period_ms * NANOS),
+            ("retries", "Retries", times.retries.into()),
+        ]);
+    }
+    fields.retain(|(key, ..)| at.get(key).is_some_and(|value| !value.is_off()));
+    if !fields.is_empty() {
+        let fields = fields.into_iter().map(|(_, field, value)| (field, value)).collect();
+        draft.container.engine.config.insert("Healthcheck".to_owned(), fields);
+        if check.is_none() {
+            // The image's own times are unknown, so short ones here must not shorten the wait.
+            draft.deadline_ms.get_or_insert(times.patience_ms().max(Health::new(Check::None).patience_ms()));
         }
     }
+    draft.container.health = check.map(|check| Health { check, ..times });
 }
 
 /// `x-muster.health`: `http:` or `tcp:`, which the agent does, with the times of `healthcheck:`.
@@ -77,9 +85,8 @@ fn time(key: &str, value: &At, times: &mut Health, problems: &mut Problems<'_>) 
             times.start_period_ms = value.duration_ms(problems).unwrap_or(times.start_period_ms);
         }
         "retries" => match value.small(MAX_RETRIES, problems) {
-            Some(0) => problems.error(value, "must be at least 1"),
+            Some(0) | None => {}
             Some(number) => times.retries = number,
-            None => {}
         },
         _ => return false,
     }
@@ -96,19 +103,19 @@ fn set_ms(value: &At, into: &mut u64, problems: &mut Problems<'_>) {
 
 /// A text for a shell, or a list that begins with `NONE`, `CMD` or `CMD-SHELL`.
 fn test(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
-    let shell = |script: &str| Check::Exec {
-        command: ["/bin/sh", "-c", script].into_iter().map(str::to_owned).collect(),
+    let shell = |words: &[String]| Check::Exec {
+        command: [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
     };
     if !at.is_list() {
-        return at.text(problems).map(|script| shell(&script));
+        return at.text(problems).map(|script| shell(&[script]));
     }
     let words = at.texts(problems);
     match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        ["NONE"] => Some(Check::None),
-        ["CMD-SHELL", script] => Some(shell(script)),
+        ["NONE", ..] => Some(Check::None),
+        ["CMD-SHELL", _, ..] => Some(shell(&words[1..])),
         ["CMD", _, ..] => Some(Check::Exec { command: words.into_iter().skip(1).collect() }),
         _ => {
-            let text = "must be a text, or a list that begins with CMD, CMD-SHELL (and one text) or NONE";
+            let text = "must be a string, or a list that begins with CMD, CMD-SHELL or NONE";
             problems.error(at, text);
             None
         }
@@ -130,7 +137,7 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
                     let Some(text) = value.text(problems) else { continue };
                     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
                     if name.is_empty() || !name.bytes().all(is_token) {
-                        problems.error(&value, format!("{} is no name of a header", shown(&name)));
+                        problems.error(&value, format!("{} is not a valid header name", shown(&name)));
                     } else if is_header_value(&text, &value, problems) {
                         headers.insert(name, text);
                     }
@@ -145,7 +152,7 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
         }
     }
     if port.is_none() && at.get("port").is_none() {
-        problems.error(at, "has no port: the container's port that is asked");
+        problems.error(at, "has no port: the container's port to check");
     }
     Some(Check::Http { port: port?, path, host_header, headers, expect })
 }
@@ -155,7 +162,7 @@ fn http_path(at: &At, problems: &mut Problems<'_>) -> Option<String> {
     if path.starts_with('/') && path.len() <= 2048 && path.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Some(path);
     }
-    problems.error(at, format!("{} is no path; it begins with / and has no blanks", shown(&path)));
+    problems.error(at, format!("{} is not a valid path; start it with / and encode spaces", shown(&path)));
     None
 }
 
@@ -179,7 +186,7 @@ fn tcp(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
         }
     }
     if port.is_none() && at.get("port").is_none() {
-        problems.error(at, "has no port: the container's port that is asked");
+        problems.error(at, "has no port: the container's port to check");
     }
     Some(Check::Tcp { port: port? })
 }

@@ -52,7 +52,7 @@ impl Replacing<'_> {
             return Err(too_long());
         }
         if depth > MAX_DEPTH {
-            return Err(format!("variables lie more than {MAX_DEPTH} deep in each other"));
+            return Err(format!("variables are nested more than {MAX_DEPTH} deep"));
         }
         let mut out = String::new();
         let mut rest = text;
@@ -154,7 +154,7 @@ fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
         Some(b'+') => Then::Instead { word, also_empty },
         None | Some(_) => {
             return Err(format!(
-                "{} is no variable: after the name comes one of :- - :? ? :+ + or the closing brace",
+                "{} is not a valid variable: after the name comes one of :- - :? ? :+ + or the closing brace",
                 start(text)
             ));
         }

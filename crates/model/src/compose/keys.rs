@@ -16,79 +16,23 @@ use Said::{Fine, Harmless, Refused};
 
 type Table = &'static [(&'static str, Said)];
 
-const HOST_NAMESPACE: &str = "shares a namespace of the host with the container, which would take down the wall between \
-                              the services; leave it out";
-const HOST_DEVICE: &str = "devices of the host are not given to containers";
-const PROCESSOR: &str = "only cpus: is supported for processors";
-const NAMES: &str = "names come from Muster's own resolver; leave it out";
-const ADDRESSES: &str = "addresses are given by Muster; leave it out and use names";
-const HOOK: &str = "hooks are not supported; make it a part of the image's entrypoint";
-const CGROUP: &str = "containers stay in the groups that the engine makes; leave it out";
+const HOOK: &str = "lifecycle hooks are not supported; use the entrypoint or a one-shot service";
+const MAC_ADDRESS: &str = "ignored: the engine assigns MAC addresses";
+pub(super) const IPV4_ONLY: &str = "ignored: project networks are IPv4 only";
 
 /// Keys of a service that Muster does not run.
 pub(super) const SERVICE: Table = &[
-    ("annotations", Harmless("annotations are not kept; use labels")),
     ("attach", Fine),
-    ("blkio_config", Refused("limits of disks are not supported; leave it out")),
-    ("cgroup", Refused(HOST_NAMESPACE)),
-    ("cgroup_parent", Refused(CGROUP)),
-    ("cpu_count", Refused(PROCESSOR)),
-    ("cpu_percent", Refused(PROCESSOR)),
-    ("cpu_period", Refused(PROCESSOR)),
-    ("cpu_quota", Refused(PROCESSOR)),
-    ("cpu_rt_period", Refused(PROCESSOR)),
-    ("cpu_rt_runtime", Refused(PROCESSOR)),
-    ("cpu_shares", Refused(PROCESSOR)),
-    ("cpuset", Refused(PROCESSOR)),
-    ("credential_spec", Refused("is for Windows; hosts run Linux")),
-    ("develop", Harmless("is for a developer's machine and does nothing here")),
-    ("device_cgroup_rules", Refused(HOST_DEVICE)),
-    ("devices", Refused(HOST_DEVICE)),
-    ("dns", Refused(NAMES)),
-    ("dns_opt", Refused(NAMES)),
-    ("dns_search", Refused(NAMES)),
-    ("domainname", Refused(NAMES)),
-    ("external_links", Refused("containers outside of the project are not reached; publish a port instead")),
-    ("gpus", Refused("graphics processors come later")),
-    (
-        "group_add",
-        Refused("further groups are not supported; give user: a user and a group, such as \"1000:1000\""),
-    ),
-    ("ipc", Refused(HOST_NAMESPACE)),
-    ("isolation", Refused("is for Windows; hosts run Linux")),
-    ("mac_address", Refused(ADDRESSES)),
-    ("mem_swappiness", Refused("is not supported; use mem_limit and memswap_limit")),
-    ("models", Refused("models are not supported")),
-    (
-        "network_mode",
-        Refused(
-            "a service is on the networks of its project, with the ports that ports: publishes; use networks: and ports:",
-        ),
-    ),
-    (
-        "oom_kill_disable",
-        Refused("a container without memory is ended, or the host would be; raise mem_limit instead"),
-    ),
-    ("oom_score_adj", Refused("is not supported; leave it out")),
-    ("pid", Refused(HOST_NAMESPACE)),
-    (
-        "platform",
-        Refused(
-            "an image is taken for its host's own platform; choose hosts by x-muster.placement.selector instead",
-        ),
-    ),
+    ("credential_spec", Harmless("ignored: it only applies to Windows containers")),
+    ("develop", Harmless("ignored: it only applies to `docker compose watch`")),
+    ("external_links", Harmless("ignored; use an external network to reach another project by name")),
+    ("mac_address", Harmless(MAC_ADDRESS)),
+    ("models", Refused("models are not supported; run the model server as a service")),
     ("post_start", Refused(HOOK)),
+    ("pre_start", Refused(HOOK)),
     ("pre_stop", Refused(HOOK)),
-    ("privileged", Refused("would give the container the host; add what it needs under cap_add:")),
-    ("provider", Refused("services of other providers are not supported")),
-    ("runtime", Refused("containers run in the engine's own runtime; leave it out")),
-    ("stdin_open", Harmless("nothing is attached to its input, which stays empty")),
-    ("storage_opt", Refused("is not supported; leave it out")),
-    ("tty", Harmless("there is no terminal; output is kept as plain lines")),
-    ("use_api_socket", Refused("would give the container the engine, and with it the host")),
-    ("userns_mode", Refused(HOST_NAMESPACE)),
-    ("uts", Refused(HOST_NAMESPACE)),
-    ("volumes_from", Refused("name the volumes of the other service under volumes:")),
+    ("provider", Refused("provider plugins are not supported; use a service with an image")),
+    ("pull_refresh_after", Harmless("ignored; use pull_policy: always")),
 ];
 
 /// Keys at the top of a file.
@@ -116,52 +60,37 @@ pub(super) const UPDATE: Table = &[
 
 /// Keys of `deploy.placement:`.
 pub(super) const PLACEMENT: Table = &[
-    ("constraints", Refused("use x-muster.placement with host: or selector:")),
-    ("max_replicas_per_node", Refused("use x-muster.placement with spread: host")),
-    ("preferences", Refused("use x-muster.placement with spread:")),
+    ("max_replicas_per_node", Harmless("ignored; use x-muster.placement.spread: host")),
+    ("preferences", Harmless("ignored; use x-muster.placement.spread")),
 ];
 
 /// Keys of a network at the top.
 pub(super) const NETWORK: Table = &[
     ("attachable", Fine),
-    ("driver_opts", Refused("networks have no options; leave it out")),
-    ("enable_ipv4", Harmless("networks have addresses of version 4")),
-    ("enable_ipv6", Refused("networks have addresses of version 4 only")),
-    (
-        "external",
-        Refused(
-            "networks belong to one project, and projects do not know each other's names; leave external: out, and reach \
-         other projects by a port that they publish",
-        ),
-    ),
-    ("ipam", Refused(ADDRESSES)),
-    ("labels", Harmless("labels of networks are not kept")),
-    ("name", Harmless("names of networks on hosts are Muster's own")),
+    ("enable_ipv6", Harmless(IPV4_ONLY)),
+    ("labels", Harmless("ignored: networks have no labels")),
+];
+
+/// Keys of a network's `ipam` and of its pools.
+pub(super) const IPAM: Table = &[
+    ("aux_addresses", Harmless("ignored: only the gateway and ipv4_address reserve addresses")),
+    ("ip_range", Harmless("ignored: addresses are assigned from the whole subnet")),
+    ("options", Harmless("ignored: the default IPAM driver has no options")),
 ];
 
 /// Keys of a service's network.
 pub(super) const ATTACHMENT: Table = &[
-    ("driver_opts", Refused("networks have no options; leave it out")),
-    ("gw_priority", Refused("the way out is Muster's to choose; leave it out")),
-    ("interface_name", Refused("names of interfaces are the engine's; leave it out")),
-    ("ipv4_address", Refused(ADDRESSES)),
-    ("ipv6_address", Refused(ADDRESSES)),
-    ("link_local_ips", Refused(ADDRESSES)),
-    ("mac_address", Refused(ADDRESSES)),
+    ("driver_opts", Harmless("ignored: endpoint options are not applied")),
+    ("gw_priority", Harmless("ignored: the engine chooses the default gateway")),
+    ("interface_name", Harmless("ignored: the engine names interfaces")),
+    ("ipv6_address", Harmless(IPV4_ONLY)),
+    ("link_local_ips", Harmless("ignored: link-local addresses are not assigned")),
+    ("mac_address", Harmless(MAC_ADDRESS)),
     ("priority", Harmless("networks are joined all at once")),
 ];
 
 /// Keys of a volume at the top.
-pub(super) const VOLUME: Table = &[
-    (
-        "external",
-        Refused(
-            "a volume that Muster did not make is never taken over; leave external: out, and copy the data once",
-        ),
-    ),
-    ("labels", Harmless("labels of volumes are not kept")),
-    ("name", Harmless("names of volumes on hosts are Muster's own")),
-];
+pub(super) const VOLUME: Table = &[("labels", Harmless("ignored: volumes have no labels"))];
 
 /// Keys of a secret or configuration at the top, beside what says where it is.
 pub(super) const FILE: Table = &[
@@ -178,11 +107,10 @@ pub(super) const PORT: Table = &[("app_protocol", Fine), ("mode", Fine), ("name"
 pub(super) const MOUNT: Table = &[("consistency", Fine)];
 
 /// Keys of a limit of resources.
-pub(super) const RESOURCES: Table =
-    &[("devices", Refused(HOST_DEVICE)), ("generic_resources", Refused(HOST_DEVICE))];
+pub(super) const RESOURCES: Table = &[("generic_resources", Harmless("ignored: it only applies to Swarm"))];
 
 /// Keys of a service that are read, for slips.
-pub(super) const KNOWN: [&str; 45] = [
+pub(super) const KNOWN: [&str; 47] = [
     "build",
     "cap_add",
     "cap_drop",
@@ -195,13 +123,13 @@ pub(super) const KNOWN: [&str; 45] = [
     "entrypoint",
     "env_file",
     "environment",
-    "expose",
     "extends",
     "extra_hosts",
     "healthcheck",
     "hostname",
     "image",
     "init",
+    "label_file",
     "labels",
     "links",
     "logging",
@@ -224,8 +152,10 @@ pub(super) const KNOWN: [&str; 45] = [
     "sysctls",
     "tmpfs",
     "ulimits",
+    "use_api_socket",
     "user",
     "volumes",
+    "volumes_from",
     "working_dir",
     "x-muster",
 ];

@@ -70,7 +70,9 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 match Selector::parse(&text) {
                     // Written as the selector writes itself, so that blanks change no document.
                     Ok(selector) => placement.selector = Some(selector.to_string()),
-                    Err(error) => problems.error(&value, format!("{} is no selector: {error}", shown(&text))),
+                    Err(error) => {
+                        problems.error(&value, format!("{} is not a valid selector: {error}", shown(&text)))
+                    }
                 }
             }
             "spread" => match value.text(problems) {
@@ -80,7 +82,7 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 {
                     placement.spread = Some(Spread::Label(text));
                 }
-                Some(text) => problems.error(&value, format!("{} is no key of a label", shown(&text))),
+                Some(text) => problems.error(&value, format!("{} is not a valid label key", shown(&text))),
                 None => {}
             },
             _ => unsupported(&value, &key, &[], &["host", "selector", "spread"], problems),

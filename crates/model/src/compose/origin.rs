@@ -48,3 +48,12 @@ pub(super) fn clean(path: &str) -> String {
         joined => joined,
     }
 }
+
+/// An absolute path as seen from the directory of `file`, which is absolute or relative to `pwd`.
+pub(super) fn relative(path: &str, pwd: &str, file: &str) -> String {
+    let base = if file.starts_with('/') { parent(file) } else { parent(&format!("{pwd}/{file}")) };
+    let [base, path] =
+        [base.as_str(), path].map(|path| path.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>());
+    let common = base.iter().zip(&path).take_while(|(a, b)| a == b).count();
+    format!("./{}{}", "../".repeat(base.len() - common), path[common..].join("/"))
+}

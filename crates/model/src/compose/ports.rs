@@ -1,5 +1,6 @@
 //! `ports:` in its short and its long form, with ranges.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::problem::Problems;
@@ -20,33 +21,55 @@ struct Words<'t> {
 
 /// The published ports of a service, each with where it stands.
 pub(super) fn read(at: &At, problems: &mut Problems<'_>) -> Vec<(Port, At)> {
-    let mut ports: Vec<(Port, At)> = Vec::new();
+    let mut ports: BTreeMap<Port, (Port, At)> = BTreeMap::new();
     for item in at.items(problems) {
-        let list = if item.is_map() { long(&item, problems) } else { short(&item, problems) };
-        for port in list {
-            if ports.iter().any(|(other, _)| *other == port) {
-                continue;
+        for mut port in if item.is_map() { long(&item, problems) } else { short(&item, problems) } {
+            // The same port on `0.0.0.0` and on `::` is one port on every address.
+            let key = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port };
+            if ports.get(&key).is_some_and(|(other, _)| *other != port) {
+                port = key.clone();
             }
-            if ports.len() >= MAX_PORTS {
-                problems.error(&item, format!("a service publishes at most {MAX_PORTS} ports"));
-                return ports;
+            ports.insert(key, (port, item.clone()));
+            if ports.len() > MAX_PORTS {
+                problems.error(
+                    &item,
+                    format!("a service publishes at most {MAX_PORTS} ports; use network_mode: host for more"),
+                );
+                return Vec::new();
             }
-            ports.push((port, item.clone()));
         }
     }
-    ports
+    ports.into_values().collect()
 }
 
-/// `expose:` opens nothing that networks would close, so that it is only checked.
-pub(super) fn check_expose(at: &At, problems: &mut Problems<'_>) {
+/// `expose:` as the Engine API's `ExposedPorts`. It opens nothing, but reverse proxies read it.
+pub(super) fn exposed(at: &At, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
+    let mut ports = serde_json::Map::new();
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
-        let (range, protocol) = text.split_once('/').map_or((text.as_str(), None), |(a, b)| (a, Some(b)));
-        let checked = self::range(range).and_then(|_| self::protocol(protocol));
-        if let Err(reason) = checked {
-            problems.error(&item, reason);
+        let words = cut(&text);
+        match range(words.container).and_then(|range| Ok((range, protocol(words.protocol)?))) {
+            Ok((range, _)) if ports.len() + range.len() > MAX_PORTS => problems
+                .warn(&item, format!("ignored: at most {MAX_PORTS} ports are listed; all stay reachable")),
+            Ok((range, protocol)) => {
+                ports.extend(range.map(|port| (format!("{port}/{protocol}"), serde_json::json!({}))))
+            }
+            Err(reason) => problems.error(&item, reason),
         }
     }
+    (!ports.is_empty()).then_some(ports.into())
+}
+
+/// The ports of one entry, with its problems reported.
+fn checked(words: &Words<'_>, item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
+    let ports = published(words).map_err(|reason| problems.error(item, reason)).unwrap_or_default();
+    if let [port] = &ports[..]
+        && words.host.and_then(|host| range(host).ok()).is_some_and(|hosts| hosts.len() > 1)
+    {
+        problems
+            .warn(item, format!("uses port {}, the first of the range; all replicas share it", port.host));
+    }
+    ports
 }
 
 /// What makes two entries of several files the same port.
@@ -69,10 +92,7 @@ pub(super) fn merge_key(item: &Node) -> Option<String> {
 
 fn short(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
     let Some(text) = item.text(problems) else { return Vec::new() };
-    published(&cut(&text)).unwrap_or_else(|reason| {
-        problems.error(item, format!("{}: {reason}", shown(&text)));
-        Vec::new()
-    })
+    checked(&cut(&text), item, problems)
 }
 
 fn long(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
@@ -91,10 +111,7 @@ fn long(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
         return Vec::new();
     };
     let (host_ip, host, protocol) = (host_ip.as_deref(), host.as_deref(), protocol.as_deref());
-    published(&Words { host_ip, host, container, protocol }).unwrap_or_else(|reason| {
-        problems.error(item, reason);
-        Vec::new()
-    })
+    checked(&Words { host_ip, host, container, protocol }, item, problems)
 }
 
 /// `[[ip:]host:]container[/protocol]`. An address of version 6 may stand in brackets.
@@ -108,7 +125,7 @@ fn cut(text: &str) -> Words<'_> {
     };
     let (host_ip, host) = match left.rsplit_once(':') {
         Some((ip, host)) => (Some(ip), Some(host)),
-        None if left.contains('.') => (Some(left), None),
+
         None => (None, Some(left)),
     };
     Words { host_ip, host: host.filter(|host| !host.is_empty()), container, protocol }
@@ -118,28 +135,25 @@ fn published(words: &Words<'_>) -> Result<Vec<Port>, String> {
     let host_ip = words.host_ip.filter(|ip| !ip.is_empty()).map(address).transpose()?;
     let protocol = protocol(words.protocol)?;
     let container = range(words.container)?;
-    let Some(host) = words.host.filter(|host| !host.is_empty()) else {
-        return Err(format!(
-            "names no port of the host; write one before a colon, such as \"8080:{}\"",
-            words.container
-        ));
+    let port = |(host, container)| Port { host, container, protocol, host_ip };
+    let Some(host) = words.host.filter(|host| !matches!(*host, "" | "0")) else {
+        return Ok(std::iter::repeat(0).zip(container).map(port).collect());
     };
     let host = range(host)?;
-    if host.clone().count() != container.clone().count() {
-        return Err("both ranges must have as many ports; no port is chosen out of a range".to_owned());
+    if container.len() != 1 && host.len() != container.len() {
+        return Err("the host range must have as many ports as the container range".to_owned());
     }
-    let port = |(host, container)| Port { host, container, protocol, host_ip };
     Ok(host.zip(container).map(port).collect())
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {
     let plain = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    plain.parse().map_err(|_| format!("{} is no address of the host", shown(text)))
+    plain.parse().map_err(|_| format!("{} is not an IP address", shown(text)))
 }
 
 fn protocol(text: Option<&str>) -> Result<Protocol, String> {
     match text.map(str::to_ascii_lowercase).as_deref() {
-        None | Some("tcp") => Ok(Protocol::Tcp),
+        None | Some("" | "tcp") => Ok(Protocol::Tcp),
         Some("udp") => Ok(Protocol::Udp),
         Some(other) => Err(format!("the protocol {} is not supported; tcp and udp are", shown(other))),
     }
@@ -148,7 +162,10 @@ fn protocol(text: Option<&str>) -> Result<Protocol, String> {
 /// `80` or `80-90`.
 fn range(text: &str) -> Result<std::ops::RangeInclusive<u16>, String> {
     let bad = || {
-        format!("{} is no port; write a number from 1 to 65535, or a range such as 8000-8010", shown(text))
+        format!(
+            "{} is not a valid port; write a number from 1 to 65535, or a range such as 8000-8010",
+            shown(text)
+        )
     };
     let port = |text: &str| {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
@@ -178,6 +195,9 @@ mod tests {
     fn short_forms_are_cut_from_the_right() {
         for (text, ports) in [
             ("8080:80", vec!["8080->80/tcp"]),
+            ("80-81", vec!["0->80/tcp", "0->81/tcp"]),
+            ("127.0.0.1::80", vec!["127.0.0.1 0->80/tcp"]),
+            ("8000-8010:80", vec!["8000->80/tcp"]),
             ("53:53/udp", vec!["53->53/udp"]),
             ("127.0.0.1:8080:80", vec!["127.0.0.1 8080->80/tcp"]),
             ("[::1]:8080:80/TCP", vec!["::1 8080->80/tcp"]),
@@ -190,14 +210,11 @@ mod tests {
 
     #[test]
     fn what_is_no_port_is_refused() {
-        for text in ["80", "127.0.0.1::80", "127.0.0.1:80", "3000-3005", ":80"] {
-            assert!(of(text).unwrap_err().contains("names no port of the host"), "{text}");
+        for text in ["a:80", "127.0.0.1:80", "65536:80", "80:", "9-8:9-8", "+80:80", "80:80-"] {
+            assert!(of(text).unwrap_err().contains("is not a valid port"), "{text}");
         }
-        for text in ["a:80", "0:80", "65536:80", "80:", "9-8:9-8", "+80:80", "80:80-"] {
-            assert!(of(text).unwrap_err().contains("is no port"), "{text}");
-        }
-        assert!(of("8000-8010:80").unwrap_err().contains("as many ports"));
+        assert!(of("8000-8010:80-81").unwrap_err().contains("as many ports"));
         assert!(of("80:80/sctp").unwrap_err().contains("sctp"));
-        assert!(of("host:80:80").unwrap_err().contains("is no address"));
+        assert!(of("host:80:80").unwrap_err().contains("is not an IP address"));
     }
 }

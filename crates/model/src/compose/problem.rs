@@ -56,6 +56,8 @@ pub(super) struct Problems<'a> {
     files: Vec<Origin<'a>>,
     list: Vec<(Place, Problem)>,
     said: HashSet<(Place, String)>,
+    /// The values that were written as `${PWD}…`.
+    pub(super) from_pwd: HashSet<Place>,
     errors: usize,
     dropped: usize,
 }
@@ -63,7 +65,14 @@ pub(super) struct Problems<'a> {
 impl<'a> Problems<'a> {
     pub(super) fn new(files: &'a [SourceFile<'a>]) -> Self {
         let files = files.iter().map(|file| Origin { name: file.name.into(), ..Origin::default() }).collect();
-        Self { files, list: Vec::new(), said: HashSet::new(), errors: 0, dropped: 0 }
+        Self {
+            files,
+            list: Vec::new(),
+            said: HashSet::new(),
+            from_pwd: HashSet::new(),
+            errors: 0,
+            dropped: 0,
+        }
     }
 
     pub(super) fn error(&mut self, at: &At, text: impl Into<String>) {

@@ -3,7 +3,7 @@
 use super::problem::Problems;
 use super::service::Draft;
 use super::walk::{At, shown};
-use super::{deploy, health, shell, values};
+use super::{deploy, shell, values};
 use crate::service::{ImageRef, Pull};
 
 /// Keys about the process in the container. Whether the key was one.
@@ -19,7 +19,6 @@ pub(super) fn read(key: &str, value: &At, draft: &mut Draft, problems: &mut Prob
         }
         "user" => container.user = user(value, problems),
 
-        "healthcheck" => container.health = health::read(value, problems),
         "init" => container.init = value.boolean(problems).unwrap_or(true),
         "stop_grace_period" => {
             container.stop.grace_ms = value.duration_ms(problems).unwrap_or(container.stop.grace_ms);
@@ -42,7 +41,7 @@ pub(super) fn image(at: &At, problems: &mut Problems<'_>) -> Option<ImageRef> {
     let Some(value) = at.get("image").filter(|value| !value.is_null()) else {
         match build {
             Some(build) => {
-                let text = "builds come later; build the image elsewhere, push it to a registry, and name it under image:";
+                let text = "building images is not supported; build the image elsewhere, push it to a registry, and name it under image:";
                 problems.error(&build, text);
             }
             None => problems.error(at, "has no image"),
@@ -50,7 +49,7 @@ pub(super) fn image(at: &At, problems: &mut Problems<'_>) -> Option<ImageRef> {
         return None;
     };
     if let Some(build) = build {
-        problems.warn(&build, "nothing is built yet; the image is fetched from its registry");
+        problems.warn(&build, "ignored: the image is pulled, not built");
     }
     let text = value.text(problems)?;
     text.parse().map_err(|error: crate::service::InvalidImage| problems.error(&value, error.to_string())).ok()
@@ -75,17 +74,18 @@ fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String>> {
 fn user(at: &At, problems: &mut Problems<'_>) -> Option<String> {
     let text = at.text(problems)?;
     let is_part = |part: &str| {
-        !part.is_empty()
-            && part.len() <= 64
+        part.len() <= 64
             && part
                 .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b'$'))
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b'$' | b'@'))
     };
     let mut parts = text.split(':');
     let is_user = parts.by_ref().take(2).all(is_part) && parts.next().is_none();
     if !is_user {
-        problems
-            .error(at, format!("{} is no user: a name or number, with a group after a colon", shown(&text)));
+        problems.error(
+            at,
+            format!("{} is not a valid user: a name or number, with a group after a colon", shown(&text)),
+        );
     }
     Some(text)
 }
@@ -102,7 +102,10 @@ fn signal(at: &At, problems: &mut Problems<'_>) -> Option<String> {
             .bytes()
             .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || matches!(byte, b'+' | b'-'));
     if !is_known {
-        problems.error(at, format!("{} is no signal; write SIGTERM or a number from 1 to 64", shown(&name)));
+        problems.error(
+            at,
+            format!("{} is not a valid signal; write SIGTERM or a number from 1 to 64", shown(&name)),
+        );
     }
     Some(name)
 }
@@ -112,8 +115,17 @@ fn pull(at: &At, problems: &mut Problems<'_>) -> Pull {
     match text.as_str() {
         "missing" | "if_not_present" => {}
         "always" => return Pull::Always,
-        "build" => problems.error(at, "builds come later; write always or missing"),
-        _ => problems.error(at, format!("{} is not supported; always and missing are", shown(&text))),
+        "never" => return Pull::Never,
+        "build" => {
+            problems.error(at, "building images is not supported; push the image and use always or missing")
+        }
+        _ if matches!(text.as_str(), "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
+            problems.warn(at, "treated as always: hosts do not track the age of images");
+            return Pull::Always;
+        }
+        _ => {
+            problems.error(at, format!("invalid pull policy {}; use always, missing or never", shown(&text)))
+        }
     }
     Pull::Missing
 }

@@ -264,6 +264,9 @@ impl Pass<'_, '_> {
         if !scalar.text.contains('$') {
             return Arc::clone(node);
         }
+        if ["$PWD", "${PWD"].iter().any(|start| scalar.text.starts_with(start)) {
+            self.problems.from_pwd.insert(node.place);
+        }
         let replacing = &mut self.replacing;
         let text = match replacing.text(&scalar.text) {
             Ok(text) => text,

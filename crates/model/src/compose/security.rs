@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::json;
+
 use super::problem::Problems;
-use super::service::unsupported;
+
+use super::service::{Context, unsupported};
 use super::walk::{At, shown};
-use super::{environment, keys};
-use crate::service::{Logging, Resources, Ulimit};
+use super::{engine, environment, values};
+use crate::service::{ContainerSpec, Logging, Ulimit};
 
 /// The capabilities that Linux has.
 const CAPABILITIES: [&str; 42] = [
@@ -69,7 +72,7 @@ const DANGEROUS: [&str; 9] = [
 ];
 
 /// The limits that Linux has, as engines name them.
-const ULIMITS: [&str; 15] = [
+const ULIMITS: [&str; 16] = [
     "as",
     "core",
     "cpu",
@@ -83,6 +86,7 @@ const ULIMITS: [&str; 15] = [
     "nproc",
     "rss",
     "rtprio",
+    "rttime",
     "sigpending",
     "stack",
 ];
@@ -95,7 +99,7 @@ pub(super) fn capabilities(at: &At, is_given: bool, problems: &mut Problems<'_>)
         let upper = text.to_ascii_uppercase();
         let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
         if !CAPABILITIES.contains(&name) {
-            problems.error(&item, format!("{} is no capability of Linux", shown(&text)));
+            problems.error(&item, format!("{} is not a Linux capability", shown(&text)));
             continue;
         }
         if is_given && DANGEROUS.contains(&name) && name != "MKNOD" {
@@ -106,20 +110,40 @@ pub(super) fn capabilities(at: &At, is_given: bool, problems: &mut Problems<'_>)
     names
 }
 
-/// `security_opt:`; whether programs cannot gain rights.
-pub(super) fn options(at: &At, problems: &mut Problems<'_>) -> bool {
-    let mut no_new_privileges = false;
+/// `security_opt:`
+pub(super) fn options(
+    at: &At,
+    context: &Context<'_>,
+    container: &mut ContainerSpec,
+    problems: &mut Problems<'_>,
+) {
+    let ContainerSpec { security, engine, .. } = container;
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
-        match text.replace('=', ":").as_str() {
-            "no-new-privileges" | "no-new-privileges:true" => no_new_privileges = true,
-            "no-new-privileges:false" => no_new_privileges = false,
+        let (name, value) = text.split_once(['=', ':']).unwrap_or((&text, "true"));
+        match (name, value, values::boolean(value)) {
+            ("no-new-privileges", _, Some(is_on)) => security.no_new_privileges = is_on,
+            ("systempaths", "unconfined", _) => {
+                engine::add(engine, "MaskedPaths", json!([]));
+                engine::add(engine, "ReadonlyPaths", json!([]));
+            }
+            ("seccomp", "unconfined" | "builtin", _) | ("apparmor" | "label" | "writable-cgroups", ..) => {
+                engine::add(engine, "SecurityOpt", json!([format!("{name}={value}")]))
+            }
+            // The engine takes the profile itself, not its path.
+            ("seccomp", path, _) => {
+                let Some(profile) = environment::text_file(path, &item, context, problems) else { continue };
+                match serde_json::from_str::<serde_json::Value>(&profile) {
+                    Ok(profile) => engine::add(engine, "SecurityOpt", json!([format!("seccomp={profile}")])),
+                    Err(error) => problems.error(&item, format!("{} is invalid JSON: {error}", shown(path))),
+                }
+            }
             _ => {
-                problems.error(&item, format!("{} is not supported; no-new-privileges:true is", shown(&text)))
+                let known = "no-new-privileges, seccomp, apparmor, label or systempaths";
+                problems.error(&item, format!("invalid security option {}; use {known}", shown(&text)));
             }
         }
     }
-    no_new_privileges
 }
 
 /// `sysctls:`. Only what belongs to a container's own namespaces; the engine would refuse the rest at the start.
@@ -127,7 +151,8 @@ pub(super) fn sysctls(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
     const OWN: [&str; 4] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg"];
     let mut settings = BTreeMap::new();
     for (name, value, item) in environment::pairs(at, problems) {
-        let is_own = OWN.iter().any(|prefix| name.starts_with(prefix)) || name == "kernel.sem";
+        let is_own = OWN.iter().any(|prefix| name.starts_with(prefix))
+            || matches!(name.as_str(), "kernel.sem" | "kernel.domainname");
         match value {
             _ if !is_own => problems
                 .error(&item, format!("{} is a setting of the whole host; set it there", shown(&name))),
@@ -145,7 +170,7 @@ pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
     let mut limits = BTreeMap::new();
     for (name, value) in at.entries(problems) {
         if !ULIMITS.contains(&name.as_str()) {
-            problems.error(&value, format!("{} is no limit of processes", shown(&name)));
+            problems.error(&value, format!("{} is not a ulimit name such as nofile", shown(&name)));
             continue;
         }
         let (soft, hard) = if value.is_map() {
@@ -158,7 +183,7 @@ pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
                 }
             }
             if value.get("soft").is_none() || value.get("hard").is_none() {
-                problems.error(&value, "has not both soft and hard");
+                problems.error(&value, "needs both soft and hard");
             }
             (soft, hard)
         } else {
@@ -176,53 +201,39 @@ pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
 }
 
 fn limit(at: &At, problems: &mut Problems<'_>) -> Option<i64> {
-    let text = at.text(problems)?;
+    let text = at.numeric_text(problems)?;
     match text.trim().parse::<i64>() {
         Ok(number) if number >= -1 => Some(number),
         Ok(_) | Err(_) => {
-            problems.error(at, format!("{} is no limit: a number, or -1 for none", shown(&text)));
+            problems.error(at, format!("{} is not a valid limit: a number, or -1 for none", shown(&text)));
             None
         }
     }
 }
 
-/// `logging:`. Output is always kept by the engine in its own compact form; only how much of it is to be said.
-pub(super) fn logging(at: &At, problems: &mut Problems<'_>) -> Logging {
-    let mut logging = Logging::default();
-    for (key, value) in at.entries(problems) {
-        match key.as_str() {
-            "driver" => {
-                let driver = value.text(problems).unwrap_or_default();
-                if !matches!(driver.as_str(), "" | "local" | "json-file") {
-                    let text = "would keep output from muster logs; leave it out";
-                    problems.error(&value, format!("the driver {} {text}", shown(&driver)));
-                }
+/// `logging:`. Rotation alone adjusts the host's default driver; anything else goes to the engine as written.
+pub(super) fn logging(at: &At, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+    at.check_keys(&["driver", "options"], problems);
+    let driver = at.get("driver").filter(|at| !at.is_off()).and_then(|at| at.text(problems));
+    let driver = driver.as_deref().unwrap_or("json-file");
+    let mut is_rotation = matches!(driver, "local" | "json-file");
+    let mut rotation = Logging::default();
+    for (name, option) in at.get("options").map(|at| at.entries(problems)).unwrap_or_default() {
+        match name.as_str() {
+            "max-size" => rotation.max_size_bytes = option.bytes(problems),
+            "max-file" => {
+                rotation.max_files =
+                    option.number(1, 1_000_000, problems).and_then(|count| count.try_into().ok())
             }
-            "options" => {
-                for (name, option) in value.entries(problems) {
-                    log_option(&name, &option, &mut logging, problems);
-                }
-            }
-            _ => unsupported(&value, &key, &[], &["driver", "options"], problems),
+            _ => is_rotation = false,
         }
     }
-    logging
-}
-
-fn log_option(name: &str, option: &At, logging: &mut Logging, problems: &mut Problems<'_>) {
-    match name {
-        "max-size" => match option.bytes(problems) {
-            Some(bytes) if bytes < 64 << 10 => problems.error(option, "must be at least 64k"),
-            size => logging.max_size_bytes = size,
-        },
-        "max-file" => match option.small(100, problems) {
-            Some(0) => problems.error(option, "must be at least 1"),
-            files => logging.max_files = files,
-        },
-        "compress" | "mode" | "max-buffer-size" | "labels" | "labels-regex" | "env" | "env-regex" | "tag" => {
-            problems.warn(option, "does nothing; max-size and max-file do");
-        }
-        _ => problems.error(option, format!("{} is not supported; max-size and max-file are", shown(name))),
+    if is_rotation {
+        container.logging = rotation;
+    } else {
+        let options =
+            at.get("options").and_then(|at| engine::pairs(&at, problems)).unwrap_or_else(|| json!({}));
+        engine::add(&mut container.engine, "LogConfig", json!({"Type": driver, "Config": options}));
     }
 }
 
@@ -230,16 +241,17 @@ fn log_option(name: &str, option: &At, logging: &mut Logging, problems: &mut Pro
 pub(super) fn resource(
     key: &str,
     value: &At,
-    resources: &mut Resources,
+    container: &mut ContainerSpec,
     problems: &mut Problems<'_>,
 ) -> bool {
+    let ContainerSpec { resources, engine, .. } = container;
     match key {
         "cpus" => resources.cpu_millis = value.cpu_millis(problems).filter(|millis| *millis > 0),
         "mem_limit" => resources.memory_bytes = memory(value, problems),
-        // -1 takes the limit of swap away, which is what no limit means here.
-        "memswap_limit" if value.node.text() == Some("-1") => resources.memory_swap_bytes = None,
+
+        "memswap_limit" if value.node.text() == Some("-1") => engine::add(engine, "MemorySwap", json!(-1)),
         "memswap_limit" => resources.memory_swap_bytes = memory(value, problems),
-        "pids_limit" if value.node.text() == Some("-1") => resources.pids = None,
+        "pids_limit" if value.node.text() == Some("-1") => engine::add(engine, "PidsLimit", json!(-1)),
         "pids_limit" => resources.pids = value.small(u32::MAX, problems).filter(|pids| *pids > 0),
         "shm_size" => resources.shm_bytes = value.bytes(problems).filter(|bytes| *bytes > 0),
         _ => return false,
@@ -260,14 +272,11 @@ pub(super) fn memory(value: &At, problems: &mut Problems<'_>) -> Option<u64> {
 }
 
 /// `deploy.resources.limits`
-pub(super) fn deploy_limits(at: &At, resources: &mut Resources, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
-        match key.as_str() {
-            _ if value.is_null() => {}
-            "cpus" => resources.cpu_millis = value.cpu_millis(problems).filter(|millis| *millis > 0),
-            "memory" => resources.memory_bytes = memory(&value, problems),
-            "pids" => resources.pids = value.small(u32::MAX, problems).filter(|pids| *pids > 0),
-            _ => unsupported(&value, &key, keys::RESOURCES, &["cpus", "memory", "pids"], problems),
+pub(super) fn deploy_limits(at: &At, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+    at.check_keys(&["cpus", "memory", "pids"], problems);
+    for (key, same_as) in [("cpus", "cpus"), ("memory", "mem_limit"), ("pids", "pids_limit")] {
+        if let Some(value) = at.get(key).filter(|value| !value.is_null()) {
+            resource(same_as, &value, container, problems);
         }
     }
 }

@@ -8,7 +8,7 @@ use super::keys::Said;
 use super::mounts::{self, Mounts};
 use super::problem::Problems;
 use super::walk::{At, shown};
-use super::{Lookup, check, keys, muster, networks, ports, process, security};
+use super::{Lookup, check, engine, health, keys, muster, networks, ports, process, security};
 use crate::service::{
     ContainerSpec, Dependency, FORMAT, Health, Order, Placement, Port, Restart, Scale, ServiceSpec, Shared,
     Update,
@@ -53,6 +53,8 @@ pub(super) struct Draft {
     pub(super) container: ContainerSpec,
     pub(super) replicas: Option<(u32, At)>,
     pub(super) is_singleton: bool,
+    pub(super) is_global: bool,
+    pub(super) one_shot: bool,
     pub(super) placement: Placement,
     pub(super) order: Option<Order>,
     pub(super) deadline_ms: Option<u64>,
@@ -67,6 +69,8 @@ pub(super) struct Read {
     pub(super) name: String,
     pub(super) at: At,
     pub(super) spec: ServiceSpec,
+    pub(super) allow_host_paths: bool,
+    pub(super) explicit_order: bool,
     pub(super) uses: Vec<Use>,
     pub(super) ports: Vec<(Port, At)>,
 }
@@ -89,6 +93,8 @@ pub(super) fn service(
         container,
         replicas: None,
         is_singleton: false,
+        is_global: false,
+        one_shot: false,
         placement: Placement::default(),
         order: None,
         deadline_ms: None,
@@ -104,7 +110,12 @@ pub(super) fn service(
     let (older, deploy): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| key != "deploy");
     for (key, value) in older.into_iter().chain(deploy) {
         match key.as_str() {
-            _ if value.is_null() && key != "networks" => {}
+            _ if value.is_null() => {}
+            // What an unset variable leaves behind.
+            _ if value.node.text() == Some("") && !matches!(key.as_str(), "command" | "entrypoint") => {}
+            "security_opt" => security::options(&value, &context, &mut draft.container, problems),
+            "use_api_socket" => mounts::api_socket(&value, &mut mounts, problems),
+            "healthcheck" => health::read(&value, &mut draft, problems),
             "ports" => published = ports::read(&value, problems),
             "volumes" => mounts::volumes(&value, &context, &mut mounts, problems),
             "tmpfs" => mounts::tmpfs(&value, &mut mounts, problems),
@@ -112,20 +123,25 @@ pub(super) fn service(
             "configs" => mounts::configs(&value, &mut mounts, problems),
             "x-muster" => muster::service(&value, &mut draft, problems),
             "image" | "build" | "profiles" | "environment" | "env_file" | "networks" => {}
-            "container_name" | "labels" | "label_file" => {}
+            "container_name" | "labels" | "label_file" | "volumes_from" => {}
             _ if process::read(&key, &value, &mut draft, problems) => {}
             _ if surroundings(&key, &value, &mut draft, problems) => {}
-            _ => unsupported(&value, &key, keys::SERVICE, &keys::KNOWN, problems),
+            _ if engine::read(&key, &value, &mut draft.container.engine, problems) => {}
+            _ => unsupported(
+                &value,
+                &key,
+                keys::SERVICE,
+                &engine::keys().chain(keys::KNOWN).collect::<Vec<_>>(),
+                problems,
+            ),
         }
     }
     draft.container.env = environment::read(at, &context, problems);
     draft.container.labels = environment::labels(at, &context, problems);
-    attach(at, &mut draft, problems);
-    let (list, uses) = mounts.into_sorted(problems);
-    draft.container.mounts = list;
-    draft.uses.extend(uses);
+    networks::attach(name, at, &mut draft, problems);
+    mounts.finish(&mut draft, problems);
     check::container_name(at, &draft, problems);
-    Some(finished(name, at, draft, published, problems))
+    Some(Read { allow_host_paths, ..finished(name, at, draft, published, problems) })
 }
 
 /// Keys about what is around the process. Whether the key was one.
@@ -134,40 +150,25 @@ fn surroundings(key: &str, value: &At, draft: &mut Draft, problems: &mut Problem
     match key {
         "hostname" => {
             container.hostname = value.text(problems);
-            if let Some(name) = container.hostname.as_deref().filter(|name| !is_short_host_name(name)) {
-                problems.error(value, format!("{} is no name of a host", shown(name)));
+            if let Some(name) = container.hostname.as_deref().filter(|name| name.len() > 64) {
+                problems.error(value, format!("hostname {} is too long; use at most 64 bytes", shown(name)));
             }
         }
         "extra_hosts" => container.extra_hosts = networks::extra_hosts(value, problems),
-        "expose" => ports::check_expose(value, problems),
+
         "cap_add" => container.security.cap_add = security::capabilities(value, true, problems),
         "cap_drop" => container.security.cap_drop = security::capabilities(value, false, problems),
         "read_only" => container.security.read_only_root = value.boolean(problems).unwrap_or(false),
-        "security_opt" => container.security.no_new_privileges = security::options(value, problems),
+
         "sysctls" => container.security.sysctls = security::sysctls(value, problems),
         "ulimits" => container.ulimits = security::ulimits(value, problems),
-        "logging" => container.logging = security::logging(value, problems),
+        "logging" => security::logging(value, container, problems),
         "mem_reservation" => {
             draft.placement.reserve.memory_bytes = value.bytes(problems).filter(|bytes| *bytes > 0);
         }
-        _ => return security::resource(key, value, &mut container.resources, problems),
+        _ => return security::resource(key, value, container, problems),
     }
     true
-}
-
-fn is_short_host_name(text: &str) -> bool {
-    text.len() <= 63 && networks::is_host_name(text)
-}
-
-/// Puts the service on its networks, or on the one that all services without networks share.
-fn attach(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let (list, uses) = match at.get("networks").filter(|value| !value.is_null()) {
-        Some(value) => networks::attachments(&value, problems),
-        None if at.get("network_mode").is_some() => return,
-        None => networks::default(at),
-    };
-    draft.container.networks = list;
-    draft.uses.extend(uses);
 }
 
 /// What follows from several keys at once.
@@ -175,10 +176,19 @@ fn finished(
     name: &str,
     at: &At,
     mut draft: Draft,
-    ports: Vec<(Port, At)>,
+    mut ports: Vec<(Port, At)>,
     problems: &mut Problems<'_>,
 ) -> Read {
     check::limits(at, &draft, problems);
+    if let (Some(mode), Some((_, at))) = (draft.container.engine.network_mode(), ports.first()) {
+        match mode.split_once(':') {
+            Some((_, owner)) => {
+                problems.error(at, format!("conflicts with network_mode; publish the port on {owner}"))
+            }
+            None => problems.warn(at, format!("published ports are ignored with network_mode: {mode}")),
+        }
+        ports.clear();
+    }
     draft.container.restart = draft.restart.unwrap_or_default();
     if let Some((health, at)) = draft.agent_health.take() {
         if draft.container.health.is_some() {
@@ -187,12 +197,20 @@ fn finished(
         draft.container.health = Some(health);
     }
     let count = draft.replicas.as_ref().map_or(1, |(count, _)| *count);
-    let scale = if draft.is_singleton { Scale::Singleton } else { Scale::Replicas { count } };
+    let scale = if draft.is_singleton {
+        Scale::Singleton
+    } else if draft.is_global {
+        Scale::Global
+    } else {
+        Scale::Replicas { count }
+    };
     if let (true, Some((2.., at))) = (draft.is_singleton, &draft.replicas) {
         problems.error(at, "a singleton has one replica");
     }
-    let order = order(at, &draft, problems);
-    draft.depends_on.sort_by(|a, b| a.service.cmp(&b.service));
+    check_order(at, &draft, problems);
+    // Without an explicit order, `check` sets the default once all mounts are known.
+    let (order, explicit_order) = (draft.order.unwrap_or(Order::StartFirst), draft.order.is_some());
+
     let mut published: Vec<Port> = ports.iter().map(|(port, _)| port.clone()).collect();
     published.sort();
     let spec = ServiceSpec {
@@ -205,30 +223,36 @@ fn finished(
         depends_on: draft.depends_on,
         // Known when all of the project is.
         shared: Shared::default(),
+        one_shot: draft.one_shot,
+        host_access: false,
+        image_pins: std::collections::BTreeMap::new(),
     };
-    Read { name: name.to_owned(), at: at.clone(), spec, uses: draft.uses, ports }
+    Read {
+        name: name.to_owned(),
+        at: at.clone(),
+        spec,
+        uses: draft.uses,
+        ports,
+        explicit_order,
+        allow_host_paths: false,
+    }
 }
 
-/// Two replicas on one volume, or two of a singleton, are not to be seen even for a moment, unless somebody says so.
-fn order(at: &At, draft: &Draft, problems: &mut Problems<'_>) -> Order {
-    let why = match (draft.is_singleton, draft.container.has_volume()) {
-        (true, _) => "there is to be only one",
-        (false, true) => "it has a volume",
-        (false, false) => return draft.order.unwrap_or(Order::StartFirst),
-    };
-    match draft.order {
+/// Refuses an order that would run two of a singleton, and says when the default order means downtime.
+fn check_order(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
+    // Whether a relative bind mount holds data is known only after the upload.
+    let mut container = draft.container.clone();
+    container.mounts.retain(|mount| mount.bind_subpath().is_none());
+    let why = match draft.order {
         Some(Order::StartFirst) if draft.is_singleton => {
-            problems.error(at, "a singleton cannot be updated start_first, since two would run");
-            Order::StartFirst
+            return problems.error(at, "a singleton cannot be updated start_first, since two would run");
         }
-        Some(order) => order,
-        None => {
-            let advice = "write x-muster: {update_order: stop_first} to say so yourself";
-            let text = format!("updates stop the old replica first, since {why}; {advice}");
-            problems.warn(at, text);
-            Order::StopFirst
-        }
-    }
+        None if draft.is_singleton => "it is a singleton",
+        None if container.has_volume() => "it has a volume",
+        _ => return,
+    };
+    let advice = "write x-muster: {update_order: stop_first} to silence this warning";
+    problems.warn(at, format!("updates stop the old replica first, since {why}; {advice}"));
 }
 
 /// A key that nothing reads: refused, harmless, an extension, or not known at all.
@@ -245,22 +269,25 @@ pub(super) fn unsupported(
         Some(Said::Harmless(text)) => problems.warn(at, text),
         Some(Said::Refused(text)) => problems.error(at, text),
         None if key.starts_with("x-") && key != "x-muster" => {}
-        None if problems.is_full() => problems.error(at, "is not known here"),
+        None if problems.is_full() => problems.error(at, "unknown key"),
         None => {
             let others = table.iter().map(|(name, _)| *name);
             let advice = match keys::similar(key, known.iter().copied().chain(others)) {
-                Some(name) => format!("; {name} is meant, perhaps"),
+                Some(name) => format!("; did you mean {name}?"),
                 None => String::new(),
             };
-            problems.error(at, format!("the key {} is not known here{advice}", shown(key)));
+            problems.error(at, format!("unknown key {}{advice}", shown(key)));
         }
     }
 }
 
-/// For names of projects, services, networks and volumes.
-pub(super) fn bad_name(name: &str) -> String {
-    let most = crate::service::MAX_NAME;
-    let text =
-        "is no name: lower-case letters, digits, - and _, the first and last a letter or digit, at most";
-    format!("{} {text} {most}", shown(name))
+/// Checks the name of a service, network, volume, secret or config.
+pub(super) fn check_name(name: &str, at: &At, problems: &mut Problems<'_>) {
+    if !crate::service::is_resource_name(name) {
+        let rule = format!(
+            "up to {} letters, digits, dots, underscores and hyphens",
+            crate::service::MAX_RESOURCE_NAME
+        );
+        problems.error(at, format!("invalid name {}; use {rule}", shown(name)));
+    }
 }

@@ -9,8 +9,10 @@ use crate::service::ContainerSpec;
 mod examples;
 mod features;
 mod hostile;
+mod loading;
 mod merging;
 mod mounting;
+mod options;
 mod refusals;
 mod whole;
 

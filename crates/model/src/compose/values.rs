@@ -13,7 +13,7 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
 
 /// `1h5m30s20ms`, in milliseconds rounded up; a number alone means seconds, as in `0`.
 pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is no duration; write 30s, 1m30s or 500ms", shown(text));
+    let bad = || format!("{} is not a valid duration; write 30s, 1m30s or 500ms", shown(text));
     let trimmed = text.trim();
     if !trimmed.is_empty() && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
         return match trimmed.parse::<u64>() {
@@ -61,7 +61,7 @@ fn duration_unit(text: &str) -> Option<(u128, &str)> {
 
 /// `512m`, `1.5gb`, `64KiB`: units are of 1024, as in engines; a number alone means bytes.
 pub(super) fn bytes(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is no size; write 512m, 1.5g or a number of bytes", shown(text));
+    let bad = || format!("{} is not a valid size; write 512m, 1.5g or a number of bytes", shown(text));
     let (number, unit) = decimal(text.trim()).ok_or_else(bad)?;
     let unit: u128 = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
@@ -78,7 +78,7 @@ pub(super) fn bytes(text: &str) -> Result<u64, String> {
 
 /// `0.5` or `2`, in thousandths; what is less than one of them rounds up.
 pub(super) fn cpu_millis(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is no number of processors; write 0.5 or 2", shown(text));
+    let bad = || format!("{} is not a valid CPU count; write 0.5 or 2", shown(text));
     let (number, rest) = decimal(text.trim()).ok_or_else(bad)?;
     let billionths = number.times(1_000_000_000).ok_or_else(bad)?;
     let millis = billionths.div_ceil(1_000_000);
@@ -121,7 +121,7 @@ fn decimal(text: &str) -> Option<(Decimal, &str)> {
 /// A path in a container or on a host: absolute, and without parts that lead elsewhere than it looks.
 pub(super) fn absolute_path(text: &str) -> Result<String, String> {
     if !text.starts_with('/') {
-        return Err(format!("{} is no absolute path", shown(text)));
+        return Err(format!("{} is not an absolute path", shown(text)));
     }
     if text.len() > 4096 || text.chars().any(char::is_control) {
         return Err(format!("{} has control characters or more than 4096 bytes", shown(text)));
@@ -134,7 +134,7 @@ pub(super) fn mode(text: &str) -> Result<u32, String> {
     let digits = text.trim().trim_start_matches("0o");
     match u32::from_str_radix(digits, 8) {
         Ok(mode) if mode <= 0o7777 && !digits.starts_with('+') => Ok(mode),
-        Ok(_) | Err(_) => Err(format!("{} is no mode; write 0440", shown(text))),
+        Ok(_) | Err(_) => Err(format!("{} is not a valid mode; write 0440", shown(text))),
     }
 }
 

@@ -81,13 +81,13 @@ impl At {
         match &self.node.value {
             Value::Scalar(scalar) if !self.is_null() => {
                 if scalar.text.contains('\0') {
-                    problems.error(self, "must not hold a character of number 0");
+                    problems.error(self, "must not contain a NUL character");
                     return None;
                 }
                 Some(scalar.text.clone())
             }
             Value::Scalar(_) | Value::List(_) | Value::Map(_) => {
-                problems.error(self, format!("must be a text, not {}", self.kind()));
+                problems.error(self, format!("must be a string, not {}", self.kind()));
                 None
             }
         }

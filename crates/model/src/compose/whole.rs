@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::environment::EnvFiles;
 use super::problem::Problems;
-use super::service::{Context, Read, bad_name, service, unsupported};
+use super::service::{Context, Read, check_name, service, unsupported};
 use super::walk::{At, shown};
 use super::{Input, MAX_SERVICES, Project, check, files, keys, muster, networks, read};
 use crate::service::is_name;
@@ -36,7 +36,7 @@ pub(super) fn project(
     let context = Context { env: &env, env_files, allow_host_paths, spent: &spent };
     let sections = sections(&root, problems);
     let name = project_name(input, sections.name.as_ref(), problems);
-    let services = services(input, sections.services.as_ref(), &context, problems);
+    let mut services = services(input, sections.services.as_ref(), &context, problems);
     let named =
         |at: Option<&At>, problems: &mut Problems<'_>| at.map(|at| at.entries(problems)).unwrap_or_default();
     let mut known = check::Known::default();
@@ -52,6 +52,7 @@ pub(super) fn project(
     for (name, at) in named(sections.configs.as_ref(), problems) {
         known.configs.insert(name.clone(), files::config(&name, &at, &context, problems));
     }
+    super::link::services(&mut services, &mut known, problems);
     check::project(name?, services, known, problems)
 }
 
@@ -111,9 +112,7 @@ fn services(
     }
     let mut profiles = BTreeSet::new();
     for (name, at) in entries {
-        if !is_name(&name) {
-            problems.error(&at, bad_name(&name));
-        }
+        check_name(&name, &at, problems);
         let own = own_profiles(&at, problems);
         let read = is_on(&own, input.profiles).then(|| service(&name, &at, context, problems));
         services.insert(name, read.flatten());
@@ -123,8 +122,7 @@ fn services(
     let is_off = !services.is_empty() && services.values().all(Option::is_none);
     if let Some(at) = at.filter(|_| is_off && !problems.has_errors()) {
         let names: Vec<_> = profiles.iter().map(|name| shown(name)).collect();
-        let text =
-            format!("no service is on, for each has profiles; choose with --profile: {}", names.join(", "));
+        let text = format!("every service has a profile; enable one with --profile: {}", names.join(", "));
         problems.error(at, text);
     }
     services
@@ -144,7 +142,10 @@ fn own_profiles(at: &At, problems: &mut Problems<'_>) -> Vec<String> {
 }
 
 fn is_on(own: &[String], active: &[String]) -> bool {
-    own.is_empty() || own.iter().any(|profile| active.iter().any(|on| on == profile || on == "*"))
+    // To Compose, choosing no profile is choosing the empty one.
+    own.is_empty()
+        || (active.is_empty() && own.iter().any(String::is_empty))
+        || own.iter().any(|profile| active.iter().any(|on| on == profile || on == "*"))
 }
 
 /// A profile that no service has switches nothing on, and whoever asked for it would wonder why.
@@ -159,4 +160,9 @@ fn unknown_profiles(active: &[String], known: &BTreeSet<String>, problems: &mut 
         };
         problems.error_of_all(format!("no service has the profile {}; {there}", shown(profile)));
     }
+}
+
+fn bad_name(name: &str) -> String {
+    let rule = "lowercase letters, digits, - and _, starting with a letter or digit";
+    format!("invalid project name {}; use up to {} {rule}", shown(name), crate::service::MAX_NAME)
 }

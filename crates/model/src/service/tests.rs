@@ -15,6 +15,9 @@ fn small() -> ServiceSpec {
         update: Update { order: Order::StartFirst, deadline_ms: None },
         ports: Vec::new(),
         depends_on: Vec::new(),
+        one_shot: false,
+        host_access: false,
+        image_pins: BTreeMap::new(),
         shared: Shared::default(),
     }
 }
@@ -25,10 +28,14 @@ fn full() -> ServiceSpec {
     container.command = Some(vec!["run".to_owned()]);
     container.env.insert("A".to_owned(), "1".to_owned());
     let source = MountSource::Volume { volume: "data".to_owned(), no_copy: false };
-    container.mounts.push(Mount { target: "/data".to_owned(), source, read_only: false });
+    container.mounts.push(Mount::new("/data".to_owned(), source, false));
     let source = MountSource::Secret { secret: "key".to_owned(), access: FileAccess::default() };
-    container.mounts.push(Mount { target: "/run/secrets/key".to_owned(), source, read_only: true });
-    container.networks.push(Attachment { network: "default".to_owned(), aliases: vec!["w".to_owned()] });
+    container.mounts.push(Mount::new("/run/secrets/key".to_owned(), source, true));
+    container.networks.push(Attachment {
+        ipv4_address: None,
+        network: "default".to_owned(),
+        aliases: vec!["w".to_owned()],
+    });
     let address = HostAddress::Ip("10.0.0.1".parse().unwrap());
     container.extra_hosts.push(ExtraHost { name: "old".to_owned(), address });
     container.health = Some(Health::new(Check::Tcp { port: 80 }));
@@ -37,8 +44,16 @@ fn full() -> ServiceSpec {
     spec.ports.push(Port { host: 80, container: 8080, protocol: Protocol::Tcp, host_ip: None });
     spec.depends_on.push(Dependency { service: "db".to_owned(), condition: Condition::Healthy });
     spec.placement.host = Some("north-1".to_owned());
-    spec.shared.networks.push(NetworkSpec { name: "default".to_owned(), internal: true });
-    spec.shared.volumes.push(VolumeSpec { name: "data".to_owned(), options: BTreeMap::new() });
+    spec.shared.networks.push(NetworkSpec {
+        name: "default".to_owned(),
+        internal: true,
+        ..NetworkSpec::default()
+    });
+    spec.shared.volumes.push(VolumeSpec {
+        name: "data".to_owned(),
+        options: BTreeMap::new(),
+        ..VolumeSpec::default()
+    });
     spec
 }
 
@@ -111,10 +126,10 @@ fn ports_collide_when_one_host_cannot_have_both() {
 
 #[test]
 fn names_go_into_names_of_dns() {
-    for name in ["a", "web", "0-a_b", &"a".repeat(55)] {
+    for name in ["a", "web", "0-a_b", "a-", &"a".repeat(55)] {
         assert!(is_name(name), "{name}");
     }
-    for name in ["", "Web", "a.b", "-a", "a-", "_a", "é", &"a".repeat(56)] {
+    for name in ["", "Web", "a.b", "-a", "_a", "é", &"a".repeat(56)] {
         assert!(!is_name(name), "{name}");
     }
 }

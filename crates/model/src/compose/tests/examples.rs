@@ -14,7 +14,7 @@ fn shown(texts: &[&str], given: &Given) -> String {
     };
     let mut text = format!("project {}\n", project.name);
     text += &lines(&project.warnings);
-    for Service { name, spec, file, line } in &project.services {
+    for Service { name, spec, file, line, .. } in &project.services {
         let json: serde_json::Value = serde_json::from_str(&spec.to_json().unwrap()).unwrap();
         let json = serde_json::to_string_pretty(&json).unwrap();
         let _ = writeln!(text, "service {name} ({file}:{line})\n{json}");

@@ -11,11 +11,18 @@ fn list(texts: &[&str]) -> Vec<String> {
 fn a_service_with_an_image_alone_has_the_defaults() {
     let project = project(&["services:\n  web:\n    image: nginx\n"]);
     assert_eq!(project.name, "demo");
-    assert_eq!(project.networks, [NetworkSpec { name: "default".to_owned(), internal: false }]);
+    assert_eq!(
+        project.networks,
+        [NetworkSpec { name: "default".to_owned(), internal: false, ..NetworkSpec::default() }]
+    );
     assert_eq!(project.warnings, []);
     let service = one(project);
     let mut container = ContainerSpec::new("nginx".parse().unwrap());
-    container.networks.push(Attachment { network: "default".to_owned(), aliases: Vec::new() });
+    container.networks.push(Attachment {
+        ipv4_address: None,
+        network: "default".to_owned(),
+        aliases: Vec::new(),
+    });
     let spec = ServiceSpec {
         format: FORMAT,
         container,
@@ -24,13 +31,30 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         update: Update { order: Order::StartFirst, deadline_ms: None },
         ports: Vec::new(),
         depends_on: Vec::new(),
+        one_shot: false,
+        host_access: false,
+        image_pins: BTreeMap::new(),
         shared: Shared {
-            networks: vec![NetworkSpec { name: "default".to_owned(), internal: false }],
+            networks: vec![NetworkSpec {
+                name: "default".to_owned(),
+                internal: false,
+                ..NetworkSpec::default()
+            }],
             volumes: Vec::new(),
         },
     };
     let file = "compose.yaml".to_owned();
-    assert_eq!(service, Service { name: "web".to_owned(), spec, file, line: 2 });
+    assert_eq!(
+        service,
+        Service {
+            name: "web".to_owned(),
+            spec,
+            file,
+            line: 2,
+            allow_host_paths: false,
+            explicit_order: false
+        }
+    );
 }
 
 #[test]
@@ -41,7 +65,7 @@ fn commands_are_lists_or_texts_that_are_cut() {
     assert_eq!(container("command: ''").command, Some(Vec::new()));
     assert_eq!(container("command:").command, None);
     assert_eq!(container("entrypoint: /bin/sh -c").entrypoint, Some(list(&["/bin/sh", "-c"])));
-    assert!(errors("command: a && b")[0].contains("no shell runs it"));
+    assert!(warnings("command: a && b")[0].contains("everything from & on is dropped"));
 }
 
 #[test]
@@ -77,11 +101,14 @@ fn files_of_variables_come_before_the_services_own() {
     assert_eq!(read(long).unwrap(), map(&[("R", "'x'")]));
     assert_eq!(
         lines(&read("env_file: gone.env").unwrap_err()),
-        "compose.yaml:4:5: error: services.web.env_file: the file \"gone.env\" was not given\n"
+        "compose.yaml:4:5: error: services.web.env_file: file \"gone.env\" not found; check the path, and run `muster deploy` where the file exists\n"
     );
     given.env_files = map(&[("bad.env", "A=1\n?\n")]);
     let problems = given.parse(&[&web("env_file: bad.env")]).unwrap_err();
-    assert_eq!(problems[0].text, "\"bad.env\", line 2: does not begin with a name and =");
+    assert_eq!(
+        problems[0].text,
+        "\"bad.env\", line 2: invalid variable name; write NAME=value, or start a comment with #"
+    );
 }
 
 #[test]
@@ -125,31 +152,6 @@ configs:
 }
 
 #[test]
-fn variables_lists_what_a_file_takes_from_outside() {
-    let text = "name: $A
-x-base: &base
-  image: ${IN_ALIAS}
-x-unused: $UNUSED
-x-muster: {allow_host_paths: $M}
-services:
-  web:
-    image: app:${B:-${C}}
-    command: echo $$D
-    environment: [E, 'F=${G}', H=1]
-  db:
-    <<: *base
-    environment: {I: , J: 1}
-configs:
-  c: {environment: K}
-secrets:
-  s: {environment: L}
-";
-    let names: Vec<String> = variables(text).into_iter().collect();
-    assert_eq!(names, ["A", "B", "C", "E", "G", "I", "IN_ALIAS", "K", "M"]);
-    assert!(variables("a: [").is_empty());
-}
-
-#[test]
 fn ports_are_published_in_both_forms() {
     let spec = |lines: &str| service(lines).spec.ports;
     let port = |host, container| Port { host, container, protocol: Protocol::Tcp, host_ip: None };
@@ -167,12 +169,14 @@ fn ports_are_published_in_both_forms() {
     app_protocol: dns";
     let host_ip = Some("127.0.0.1".parse().unwrap());
     assert_eq!(spec(long), [Port { host: 5353, container: 53, protocol: Protocol::Udp, host_ip }]);
-    assert_eq!(errors("ports: [80]").len(), 1);
+    assert_eq!(spec("ports: [80, 81]"), [port(0, 80), port(0, 81)]);
+    assert_eq!(spec("ports: ['0.0.0.0:80:80', '[::]:80:80']"), [port(80, 80)]);
+    assert_eq!(spec("ports: ['50000-50499:50000-50499/udp']").len(), 500);
     assert!(errors("ports:\n  - published: 80")[0].contains("has no target"));
     assert!(errors("ports:\n  - 80:80\n  - 127.0.0.1:80:81")[0].contains("taken by this service"));
     assert_eq!(spec("ports: [\"80:80\", \"80:80/tcp\"]"), [port(80, 80)]);
     assert_eq!(service("expose: [80, 90-91/udp]").spec.ports, []);
-    assert!(errors("expose: [x]")[0].contains("is no port"));
+    assert!(errors("expose: [x]")[0].contains("is not a valid port"));
 }
 
 #[test]
@@ -195,8 +199,8 @@ fn checks_have_all_forms() {
     assert_eq!((interval_ms, timeout_ms, start_period_ms, retries), (90_000, 10_000, 40_000, 5));
     assert_eq!(times.patience_ms(), 40_000 + 5 * 100_000);
     assert!(errors("healthcheck: {test: [ls]}")[0].contains("begins with CMD"));
-    assert!(errors("healthcheck: {test: [CMD-SHELL, a, b]}")[0].contains("begins with CMD"));
-    assert!(errors("healthcheck: {interval: 10s}")[0].contains("has no test"));
+    assert_eq!(check("healthcheck: {test: [CMD-SHELL, a, b]}"), exec(&["/bin/sh", "-c", "a", "b"]));
+    assert_eq!(check("healthcheck: {interval: 10s}"), None);
     assert!(errors("healthcheck: {test: a, interval: 10}")[0].contains("has no unit; write 10s"));
 }
 
@@ -222,7 +226,7 @@ fn the_agent_checks_what_x_muster_says() {
     };
     assert_eq!(check(http).check, expected);
     assert!(errors("x-muster: {health: {http: {path: /}}}")[0].contains("has no port"));
-    assert!(errors("x-muster: {health: {http: {port: 80, path: a b}}}")[0].contains("is no path"));
+    assert!(errors("x-muster: {health: {http: {port: 80, path: a b}}}")[0].contains("is not a valid path"));
     assert!(errors("x-muster: {health: {interval: 1s}}")[0].contains("neither http: nor tcp:"));
     let both = "healthcheck: {test: a}\nx-muster: {health: {tcp: 80}}";
     assert!(errors(both)[0].contains("two checks"));
@@ -249,7 +253,7 @@ fn deploy_says_how_many_and_how_much() {
     assert_eq!(service("deploy: {replicas: 0}").spec.scale, Scale::Replicas { count: 0 });
     assert!(errors("deploy: {replicas: 1001}")[0].contains("from 0 to 1000"));
     assert!(errors("scale: 2\ndeploy: {replicas: 3}")[0].contains("different numbers"));
-    assert!(errors("deploy: {mode: global}")[0].contains("every host"));
+    assert_eq!(service("deploy: {mode: global}").spec.scale, Scale::Global);
     assert!(errors("mem_limit: 10m\nmem_reservation: 20m")[0].contains("more is reserved"));
 }
 
@@ -283,7 +287,7 @@ fn restarts_have_four_policies() {
     assert_eq!(restart("restart: \"no\""), Restart::Never);
     assert_eq!(restart("restart: on-failure"), Restart::OnFailure { max_retries: None });
     assert_eq!(restart("restart: on-failure:5"), Restart::OnFailure { max_retries: Some(5) });
-    assert!(errors("restart: sometimes")[0].contains("is none of no, always"));
+    assert!(errors("restart: sometimes")[0].contains("is not one of no, always"));
 }
 
 #[test]
@@ -313,10 +317,12 @@ fn dependencies_are_lists_or_maps() {
     assert_eq!(depends_on("depends_on: {off: {required: false}, gone: {required: false}}").unwrap(), []);
     let error = |lines: &str| depends_on(lines).unwrap_err()[0].text.clone();
     assert_eq!(error("depends_on: [gone]"), "there is no service \"gone\"");
-    assert_eq!(error("depends_on: [off]"), "the service \"off\" is off by its profiles");
+    assert_eq!(
+        error("depends_on: [off]"),
+        "the service \"off\" is disabled by its profiles; enable one with --profile"
+    );
     let ended = "depends_on: {db: {condition: service_completed_successfully}}";
-    assert!(error(ended).contains("come later, with jobs"));
-    assert!(error("links: [\"db:database\"]").contains("write aliases:"));
+    assert_eq!(depends_on(ended).unwrap(), db(Condition::Completed));
 }
 
 #[test]
@@ -347,9 +353,9 @@ fn placement_is_a_host_a_selector_or_a_spread() {
     let over_hosts = Placement { spread: Some(Spread::Hosts), ..Placement::default() };
     assert_eq!(service("x-muster: {placement: {spread: host}}").spec.placement, over_hosts);
     assert_eq!(service("x-muster: {placement: {}}").spec.placement, Placement::default());
-    assert!(errors("x-muster: {placement: {selector: 'a in ('}}")[0].contains("is no selector"));
-    assert!(errors("x-muster: {placement: {spread: '-'}}")[0].contains("no key of a label"));
-    assert!(errors("x-muster: {placment: {}}")[0].contains("placement is meant, perhaps"));
+    assert!(errors("x-muster: {placement: {selector: 'a in ('}}")[0].contains("is not a valid selector"));
+    assert!(errors("x-muster: {placement: {spread: '-'}}")[0].contains("valid label key"));
+    assert!(errors("x-muster: {placment: {}}")[0].contains("did you mean placement?"));
 }
 
 #[test]
@@ -408,7 +414,7 @@ fn profiles_choose_services() {
     assert_eq!(on(&["*"]), ["debug", "more", "web"]);
     assert_eq!(
         refused(&["services:\n  a: {image: a, profiles: [x]}\n"]),
-        "compose.yaml:1:1: error: services: no service is on, for each has profiles; choose with --profile: \"x\"\n"
+        "compose.yaml:1:1: error: services: every service has a profile; enable one with --profile: \"x\"\n"
     );
 }
 

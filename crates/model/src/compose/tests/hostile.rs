@@ -17,12 +17,12 @@ fn limits_are_named() {
     assert_eq!(quick(&[&" ".repeat(MAX_TEXT + 1)]), ["the file has more than 1 MiB"]);
     let many: String = (0..=MAX_SERVICES).map(|n| format!("  s{n}: {{image: a}}\n")).collect();
     assert_eq!(quick(&[&format!("services:\n{many}")]), ["a project has at most 200 services, not 201"]);
-    let ports: String = (1..400).map(|n| format!("      - \"{n}:{n}\"\n")).collect();
+    let ports: String = (1..4200).map(|n| format!("      - \"{n}:{n}\"\n")).collect();
     let ports = format!("services:\n  a:\n    image: a\n    ports:\n{ports}");
-    assert_eq!(quick(&[&ports]), ["a service publishes at most 256 ports"]);
+    assert_eq!(quick(&[&ports]), ["a service publishes at most 4096 ports; use network_mode: host for more"]);
     assert_eq!(
         quick(&["services:\n  a: {image: a, ports: [\"1-65535:1-65535\"]}\n"]),
-        ["a service publishes at most 256 ports"]
+        ["a service publishes at most 4096 ports; use network_mode: host for more"]
     );
     let texts = vec!["{}"; MAX_FILES + 1];
     let files: Vec<SourceFile<'_>> = texts.iter().map(|text| SourceFile { name: "c", text }).collect();
@@ -38,10 +38,10 @@ fn texts_that_are_no_compose_files_are_refused() {
     assert_eq!(quick(&["- a"]), ["must be a map with services:"]);
     assert_eq!(quick(&["{}"]), ["the files have no services"]);
     assert_eq!(quick(&["services: []"]), ["must be a map of keys and values, not a list"]);
-    assert!(quick(&["a: [\n"])[0].starts_with("is no YAML: "));
+    assert!(quick(&["a: [\n"])[0].starts_with("invalid YAML: "));
     assert!(quick(&["services: {a: {image: x}, a: {image: y}}"])[0].contains("occurs twice"));
     let two = "services: {a: {image: x}}\n---\nservices: {}\n";
-    assert_eq!(quick(&[two]), ["a second document; give it as a file of its own"]);
+    assert_eq!(quick(&[two]), ["1 services"]);
 }
 
 #[test]
@@ -157,7 +157,7 @@ proptest! {
                 prop_assert!(problems.iter().any(|problem| problem.severity == Severity::Error));
             }
         }
-        let _ = variables(&text);
+
         let _ = dotenv::parse(&text, dotenv::Format::Usual, &map(&[]));
     }
 
@@ -171,5 +171,5 @@ proptest! {
 }
 
 fn keys_of_services() -> Vec<&'static str> {
-    keys::SERVICE.iter().map(|(key, _)| *key).chain(keys::KNOWN).collect()
+    keys::SERVICE.iter().map(|(key, _)| *key).chain(keys::KNOWN).chain(engine::keys()).collect()
 }

@@ -112,16 +112,15 @@ fn reset_takes_away_and_override_replaces() {
     assert_eq!(one.container.env, map(&[("B", "2")]));
     let gone = project(&[BASE, "services:\n  web:\n    depends_on: !reset []\n  db: !reset null\n"]);
     assert_eq!(gone.services.len(), 1);
-    let unknown = refused(&["services:\n  a: {image: !include x}\n"]);
-    assert!(unknown.contains("error: the tag !include is not known"), "{unknown}");
+    assert!(warnings("user: !include x")[0].starts_with("unknown YAML tag is ignored"));
 }
 
 #[test]
 fn what_cannot_go_over_each_other_is_refused() {
     assert_eq!(
         refused(&[BASE, "services:\n  web:\n    ports: {a: 1}\n"]),
-        "override.yaml:3:12: error: services.web.ports: cannot go over what an earlier file or the extended service has, \
-         since one is a list or map and the other is not\n"
+        "override.yaml:3:12: error: services.web.ports: cannot be merged with an earlier value of another type; \
+         use the same form, or !override\n"
     );
 }
 
@@ -197,7 +196,7 @@ fn a_service_extends_another_of_the_same_file() {
 }
 
 #[test]
-fn extends_leads_somewhere_in_the_same_file() {
+fn a_broken_extends_is_reported_at_its_place() {
     let text = "services:
   a: {extends: b}
   b: {extends: {service: a}}
@@ -208,11 +207,10 @@ fn extends_leads_somewhere_in_the_same_file() {
 ";
     let said = refused(&[text]);
     let expected = [
-        "compose.yaml:3:7: error: services.b.extends: services extend each other in a circle: a, b, a",
-        "compose.yaml:4:7: error: services.c.extends: this file has no service \"gone\"",
-        "compose.yaml:5:17: error: services.d.extends.file: only services of the same file can be extended; give the \
-         other file as one more file, or copy the service",
-        "compose.yaml:6:39: error: services.e.extends: \"deep\" is no key of extends",
+        "compose.yaml:3:7: error: services.b.extends: extends cycle: a -> b -> a; remove one of the extends",
+        "compose.yaml:4:7: error: services.c.extends: service \"gone\" not found in this file; check the name, or set extends.file",
+        "compose.yaml:5:17: error: services.d.extends.file: file \"other.yaml\" not found; check the path, and run `muster deploy` where the file exists",
+        "compose.yaml:6:39: error: services.e.extends.deep: unknown key \"deep\"",
     ];
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
 }
@@ -237,7 +235,7 @@ services:
     let said = lines(&read(text).unwrap_err());
     let expected = [
         "c.yaml:8:45: warning: services.web.environment.C: the variable NONE is not set and becomes empty",
-        "c.yaml:9:5: error: services.web.$TAG: the key \"$TAG\" is not known here",
+        "c.yaml:9:5: error: services.web.$TAG: unknown key \"$TAG\"",
     ];
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
     let project = read(&text.replace("    $TAG: 1\n", "")).unwrap();
@@ -251,11 +249,11 @@ services:
 
 #[test]
 fn a_required_variable_is_asked_for_at_its_place() {
-    let text = "services:\n  web:\n    image: ${IMAGE:?set it in .env}\n    command: a $ b\n";
+    let text = "services:\n  web:\n    image: ${IMAGE:?set it in .env}\n    command: a ${ b\n";
     let said = refused(&[text]);
     let expected = [
         "compose.yaml:3:12: error: services.web.image: the variable IMAGE must be set: set it in .env",
-        "compose.yaml:4:14: error: services.web.command: \"$ b\" begins no variable; write $$ for a dollar",
+        "compose.yaml:4:14: error: services.web.command: \"${ b\" has no closing brace",
     ];
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
 }

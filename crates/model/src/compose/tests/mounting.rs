@@ -5,7 +5,7 @@ use crate::service::*;
 
 #[test]
 fn volumes_are_named_in_both_forms() {
-    let mount = |source, read_only| Mount { target: "/data".to_owned(), source, read_only };
+    let mount = |source, read_only| Mount::new("/data".to_owned(), source, read_only);
     let volume = |no_copy| MountSource::Volume { volume: "data".to_owned(), no_copy };
     let tmpfs = |size_bytes, mode| MountSource::Tmpfs { size_bytes, mode };
     for (lines, expected) in [
@@ -25,23 +25,23 @@ fn volumes_are_named_in_both_forms() {
     ] {
         assert_eq!(container(lines).mounts, [expected], "{lines}");
     }
-    assert!(errors("volumes: [/data]")[0].contains("without a name is lost"));
-    assert!(errors("volumes: [\"gone:/data\"]")[0].contains("does not stand under volumes:"));
-    assert!(errors("volumes: [\"data:data\"]")[0].contains("no absolute path"));
+    assert!(errors("volumes: [\"gone:/data\"]")[0].contains("top-level volumes"));
+    assert!(errors("volumes: [\"data:data\"]")[0].contains("not an absolute path"));
     assert!(errors("volumes: [\"data:/\"]")[0].contains("whole container"));
-    assert!(errors("volumes: [\"data:/a\", \"data:/a/\"]")[0].contains("mounted over twice"));
+    assert!(warnings("volumes: [./a:/a, ./b:/a/]")[0].contains("a later mount has the same target"));
     assert!(errors("volumes: [\"data:/a:b:c\"]")[0].contains("too many colons"));
-    assert!(errors("volumes: [\"data:/a:rshared\"]")[0].contains("\"rshared\" is not supported"));
 }
 
 #[test]
-fn paths_of_the_host_must_be_asked_for() {
-    assert!(errors("volumes: [\"/srv:/srv\"]")[0].contains("allow_host_paths: true"));
-    assert!(errors("volumes: [\"./site:/srv\"]")[0].contains("use configs: with file:"));
-    assert!(errors("volumes: [\"~/site:/srv\"]")[0].contains("are not on the hosts"));
+fn absolute_bind_mounts_need_host_access() {
+    let plain = service("volumes: ['/srv:/srv:rslave', '/etc/localtime:/etc/localtime:ro']");
+    assert_eq!(plain.spec.needed_host_access(), [HostAccess::Path("/srv".to_owned())]);
+    assert_eq!(plain.spec.container.mounts[1].propagation.as_deref(), Some("rslave"));
+    assert!(!plain.allow_host_paths && !plain.spec.host_access);
+    assert!(errors("volumes: [\"~/site:/srv\"]")[0].contains("HOME is not set"));
     let mount = |create, read_only| {
         let source = MountSource::HostPath { path: "/srv/a".to_owned(), create };
-        [Mount { target: "/srv".to_owned(), source, read_only }]
+        [Mount::new("/srv".to_owned(), source, read_only)]
     };
     let short = container("volumes: [\"/srv/a/:/srv:ro\"]\nx-muster: {allow_host_paths: true}");
     assert_eq!(short.mounts, mount(true, true));
@@ -50,7 +50,7 @@ fn paths_of_the_host_must_be_asked_for() {
     let socket = "volumes: [\"/var/run/docker.sock:/s\"]\nx-muster: {allow_host_paths: true}";
     assert!(warnings(socket).iter().any(|text| text.contains("gives the container the whole host")));
     let top = format!("{}x-muster: {{allow_host_paths: yes}}\n", web("volumes: [\"/srv:/srv\"]"));
-    assert_eq!(one(project(&[&top])).spec.container.mounts.len(), 1);
+    assert!(one(project(&[&top])).allow_host_paths);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn secrets_and_configurations_are_mounted_as_files() {
     let access = FileAccess::default();
     let secret = |target: &str, access| {
         let source = MountSource::Secret { secret: "key".to_owned(), access };
-        [Mount { target: target.to_owned(), source, read_only: true }]
+        [Mount::new(target.to_owned(), source, true)]
     };
     assert_eq!(container("secrets: [key]").mounts, secret("/run/secrets/key", access));
     let long = "secrets:\n  - {source: key, target: tls.key, uid: \"103\", gid: 104, mode: 0440}";
@@ -68,29 +68,31 @@ fn secrets_and_configurations_are_mounted_as_files() {
     assert_eq!(container(elsewhere).mounts, secret("/etc/key", access));
     let config = |target: &str| {
         let source = MountSource::Config { config: "conf".to_owned(), access };
-        [Mount { target: target.to_owned(), source, read_only: true }]
+        [Mount::new(target.to_owned(), source, true)]
     };
     assert_eq!(container("configs: [conf]").mounts, config("/conf"));
     assert_eq!(container("configs:\n  - {source: conf, target: /etc/c}").mounts, config("/etc/c"));
-    assert!(errors("secrets: [gone]")[0].contains("does not stand under secrets:"));
+    assert!(errors("secrets: [gone]")[0].contains("top-level secrets"));
     assert!(errors("configs:\n  - {target: /a}")[0].contains("has no source"));
 }
 
 #[test]
 fn networks_are_lists_or_maps_with_aliases() {
     let back = |aliases: &[&str]| Attachment {
+        ipv4_address: None,
         network: "back".to_owned(),
         aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
     };
-    let default = Attachment { network: "default".to_owned(), aliases: Vec::new() };
+    let default = Attachment { ipv4_address: None, network: "default".to_owned(), aliases: Vec::new() };
     assert_eq!(container("networks: [back]").networks, [back(&[])]);
     let both = container("networks:\n  default:\n  back: {aliases: [www, API]}").networks;
     assert_eq!(both, [back(&["api", "www"]), default]);
-    assert!(errors("networks: [gone]")[0].contains("does not stand under networks:"));
-    assert!(
-        errors("networks:\n  back: {ipv4_address: 10.0.0.2}")[0].contains("addresses are given by Muster")
-    );
+    assert!(errors("networks: [gone]")[0].contains("top-level networks"));
+    assert!(errors("networks:\n  back: {ipv4_address: 10.0.0.2}")[0].contains("needs a subnet"));
     let own = project(&["services:\n  a: {image: a}\nnetworks:\n  default: {internal: true}\n"]);
-    assert_eq!(own.networks, [NetworkSpec { name: "default".to_owned(), internal: true }]);
+    assert_eq!(
+        own.networks,
+        [NetworkSpec { name: "default".to_owned(), internal: true, ..NetworkSpec::default() }]
+    );
     assert_eq!(one(own.clone()).spec.shared.networks, own.networks);
 }

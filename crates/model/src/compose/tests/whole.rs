@@ -16,10 +16,10 @@ fn circles_are_shown_in_their_order() {
   d: {image: x, depends_on: [b]}
   e: {image: x}
 ";
-    let expected = "compose.yaml:3:17: error: services.b.depends_on: services wait for each other in a circle: b, c, d, b";
+    let expected = "compose.yaml:3:17: error: services.b.depends_on: dependency cycle: b, c, d, b";
     assert_eq!(said(text), [expected]);
     let own = "services:\n  a: {image: x, depends_on: [a]}\n";
-    assert!(said(own)[0].ends_with("in a circle: a, a"));
+    assert!(said(own)[0].ends_with("cycle: a, a"));
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn secrets_and_configurations_say_where_their_content_is() {
     assert_eq!(secret("{environment: TOKEN}"), SecretSource::Variable("TOKEN".to_owned()));
     assert_eq!(secret("{external: true}"), SecretSource::Stored("s".to_owned()));
     assert_eq!(secret("{external: true, name: shop.key}"), SecretSource::Stored("shop.key".to_owned()));
-    assert!(said(&text(""))[0].contains("says not where its content is"));
-    assert!(said(&text("{file: a, environment: B}"))[0].contains("in several ways"));
-    assert!(said(&text("{content: x}"))[0].contains("is not known here"));
+    assert!(said(&text(""))[0].contains("missing source"));
+    assert!(said(&text("{file: a, environment: B}"))[0].contains("more than one source"));
+    assert!(said(&text("{content: x}"))[0].contains("unknown key"));
     let config = |section: &str, env: &[(&str, &str)]| {
         let text = format!("services:\n  a: {{image: x, configs: [c]}}\nconfigs:\n  c: {section}\n");
         Given::env(env).parse(&[&text]).map(|project| project.configs[0].source.clone())
@@ -109,23 +109,19 @@ fn secrets_and_configurations_say_where_their_content_is() {
 
 #[test]
 fn options_of_volumes_that_are_paths_of_the_host_must_be_asked_for() {
-    let text = |options: &str, more: &str| {
+    let text = |options: &str| {
         format!(
-            "services:\n  a: {{image: x, volumes: [\"v:/v\"]}}\nvolumes:\n  v: {{driver: local, driver_opts: {options}}}\n{more}"
+            "services:\n  a: {{image: x, volumes: [\"v:/v\"]}}\nvolumes:\n  v: {{driver: local, driver_opts: {options}}}\n"
         )
     };
-    let nfs = project(&[&text("{type: nfs, o: addr=10.0.0.1, device: ':/export'}", "")]);
+    let nfs = project(&[&text("{type: nfs, o: addr=10.0.0.1, device: ':/export'}")]);
     let options = map(&[("type", "nfs"), ("o", "addr=10.0.0.1"), ("device", ":/export")]);
     assert_eq!(nfs.volumes[0].options, options);
-    let bind = "{type: none, o: bind, device: /etc}";
-    assert!(said(&text(bind, "")).iter().any(|line| line.contains("is a path of the host")));
-    let allowing = "x-muster: {allow_host_paths: true}\n";
-    assert_eq!(project(&[&text(bind, allowing)]).volumes.len(), 1);
     for options in [
+        "{type: none, o: bind, device: /etc}",
         "{type: overlay, device: overlay, o: 'lowerdir=/etc:/usr'}",
         "{type: none, o: bind, device: /srv/../etc}",
     ] {
-        let said = said(&text(options, allowing));
-        assert!(said.iter().any(|line| line.contains("volumes.v: driver_opts: the ")), "{said:?}");
+        assert_eq!(one(project(&[&text(options)])).spec.needed_host_access().len(), 1, "{options}");
     }
 }

@@ -31,6 +31,10 @@ const MAX_CONTENT: u64 = 512 << 10;
 pub(super) struct Sources {
     pub(super) project: String,
     pub(super) deploy: Deploy,
+    /// The project directory.
+    pub(super) directory: PathBuf,
+    /// The sources of relative bind mounts, from the project directory.
+    pub(super) binds: BTreeSet<String>,
 }
 
 /// Reads what the flags mean.
@@ -279,7 +283,12 @@ impl Reading<'_> {
         names.extend(of_secrets);
         deploy.variables =
             names.into_iter().filter_map(|name| Some((name.clone(), self.known.peek(&name)?))).collect();
-        Ok(Sources { project: read.name, deploy })
+        let mounts = read.services.iter().flat_map(|service| &service.spec.container.mounts);
+        let binds = mounts
+            .filter_map(|mount| mount.bind_subpath())
+            .map(model::service::bind::relative_path)
+            .collect();
+        Ok(Sources { project: read.name, deploy, directory: self.texts.directory.to_owned(), binds })
     }
 
     /// The environment names profiles for many projects at once: those that this one does not have are told and left out.
