@@ -112,7 +112,7 @@ fn what_is_wrong_in_compose_files_is_told_with_its_place() {
         assert!(err.starts_with("compose.yaml:5:5: error: services.web.restart: "), "{err}");
         assert!(err.ends_with("muster: the Compose files have 1 error: nothing was changed\n"), "{err}");
     }
-    write(&place, "compose.yaml", "name: No Name\nservices: {web: {image: nginx}}\n");
+    write(&place, "compose.yaml", "name: (?)\nservices: {web: {image: nginx}}\n");
     assert!(run(&place, &["diff"]).2.starts_with("compose.yaml:1:1: error: name: "));
     write(&place, "compose.yaml", "services: {web: {image: nginx, env_file: nowhere.env}}\n");
     let missing = bad(&place, &["diff", "--project", "p"], 3);

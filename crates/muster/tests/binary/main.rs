@@ -7,6 +7,7 @@ mod backup;
 mod bench;
 mod cli;
 mod complete;
+mod compose_oracle;
 mod configs;
 mod contexts;
 mod crash;
