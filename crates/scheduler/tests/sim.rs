@@ -43,6 +43,16 @@ fn an_update_replaces_one_replica_at_a_time_and_there_are_never_fewer_than_befor
 }
 
 #[test]
+fn a_deployment_is_done_only_when_the_replaced_replica_is_gone() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("web", spec("web:1"))]);
+    sim.finish();
+    sim.deploy(&[("web", spec("web:2"))]);
+    sim.run_until(|sim| sim.state() == DeploymentState::Done);
+    assert_eq!(sim.count("web"), 1);
+}
+
+#[test]
 fn stop_first_never_has_two_of_a_number_at_a_time() {
     let mut sim = Sim::new();
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);

@@ -63,7 +63,7 @@ pub(super) fn deployment(
     let Some(deployment) = &world.deployment else { return };
     match deployment.state {
         DeploymentState::Running => running(world, hosts, failed, now, step),
-        DeploymentState::RollingBack => rolling_back(world, deployment, hosts, failed, step),
+        DeploymentState::RollingBack => rolling_back(world, deployment, hosts, failed, now, step),
         DeploymentState::Done | DeploymentState::RolledBack | DeploymentState::Superseded => {}
     }
 }
@@ -78,6 +78,7 @@ fn rolling_back(
     deployment: &Deployment,
     hosts: &[HostView],
     failed: &Failures,
+    now: UnixMillis,
     step: &mut Step,
 ) {
     let mut missing: Vec<&DeploymentItem> = deployment.items.iter().collect();
@@ -97,6 +98,9 @@ fn rolling_back(
     }
     if !missing.is_empty() {
         return;
+    }
+    if let Some(until) = deployment.items.iter().filter_map(|item| stopping(world, hosts, item, now)).max() {
+        return step.look_at(until);
     }
     let mut reason = deployment.reason.clone().unwrap_or_default();
     for (name, why) in hindered {
@@ -151,6 +155,7 @@ fn running(world: &ProjectWorld, hosts: &[HostView], failed: &Failures, now: Uni
             of(opening(world, hosts, &item.service_id, now), "its ports to be open")
                 .or_else(|| of(leading(world, hosts, item, now), "its ports to lead to it"))
                 .or_else(|| of(closing(world, hosts, item, now), "its networks to be closed"))
+                .or_else(|| of(stopping(world, hosts, item, now), "its old replicas to stop"))
         };
         if there && let Some((until, what)) = waits() {
             there = false;
@@ -253,6 +258,25 @@ fn closing(
         let is_open = mine.flat_map(|it| &it.addresses).any(|at| open(&at.network_id));
         // Those that needed it open went last.
         is_open.then(|| here().map(|it| it.phase_since).fold(began, Ord::max))
+    })
+}
+
+/// Until when to wait for replaced containers to stop, so that only the final release runs when a deployment ends. A
+/// container that outlives its grace period does not block the deployment.
+fn stopping(
+    world: &ProjectWorld,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
+    let killed_at = |it: &Replica| {
+        let grace_ms = world.release_of(it)?.spec.container.stop.grace_ms;
+        Some(it.phase_since.after(Duration::from_millis(grace_ms)))
+    };
+    waiting(hosts, now, |view| {
+        let here =
+            world.replicas_of(&item.service_id).filter(|it| it.host_id == view.host.id && !view.engine_down);
+        here.filter(|it| it.phase == Phase::Removing).filter_map(killed_at).max()
     })
 }
 
