@@ -17,6 +17,8 @@ use super::{MAX_BATCH, Parts, size_of_line};
 const GATHER: Duration = Duration::from_millis(50);
 /// Lines that wait between a follower and its batch.
 const WAITING: usize = 1024;
+/// How long a full window pauses reading before lines are dropped.
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bounds of the window that a server may ask for.
 const WINDOW: std::ops::RangeInclusive<u32> = 1..=64;
 
@@ -63,13 +65,16 @@ impl Subscription {
         loop {
             let gather = tokio::time::sleep_until(self.flush_at);
             tokio::select! {
-                Some(line) = came.recv() => self.take(line),
+                Some(line) = came.recv() => self.take(line).await,
                 Some(gone) = self.followers.join_next() => {
                     if let Ok((replica, container)) = gone {
                         self.followed.retain(|id, held| *id != replica || *held != container);
                     }
                     if self.is_over() {
-                        return self.end();
+                        while let Ok(line) = came.try_recv() {
+                            self.take(line).await;
+                        }
+                        return self.end().await;
                     }
                 }
                 changed = seen.changed() => {
@@ -82,7 +87,7 @@ impl Subscription {
                     self.followed.clear();
                     self.follow(&lines);
                 }
-                () = gather, if !self.batch.is_empty() => self.flush(),
+                () = gather, if !self.batch.is_empty() || self.dropped > 0 => self.flush().await,
             }
         }
     }
@@ -125,10 +130,10 @@ impl Subscription {
         asked.filter_map(|report| Some((report.replica_id.clone(), report.container_id.clone()?))).collect()
     }
 
-    fn take(&mut self, line: LogLine) {
+    async fn take(&mut self, line: LogLine) {
         let length = size_of_line(&line);
         if self.size + length > MAX_BATCH {
-            self.flush();
+            self.flush().await;
         }
         if self.batch.is_empty() {
             self.flush_at = Instant::now() + GATHER;
@@ -138,11 +143,16 @@ impl Subscription {
     }
 
     /// Sends what was gathered, or drops it when the server does not take what was sent before.
-    fn flush(&mut self) {
+    async fn flush(&mut self) {
         let lines = std::mem::take(&mut self.batch);
         self.size = 0;
         let window = u64::from(self.asked.window_batches.clamp(*WINDOW.start(), *WINDOW.end()));
-        if self.sent.saturating_sub(*self.acked.borrow()) >= window {
+        let wait = if self.dropped == 0 { ACK_TIMEOUT } else { Duration::ZERO };
+        let sent = self.sent;
+        let has_room = |acked: &u64| sent.saturating_sub(*acked) < window;
+        if tokio::time::timeout(wait, self.acked.wait_for(has_room)).await.is_err() {
+            // The count is sent as soon as there is room, even if no further line comes.
+            self.flush_at = Instant::now() + GATHER;
             self.dropped += lines.len() as u64;
             return;
         }
@@ -161,9 +171,10 @@ impl Subscription {
         self.asked.service_id.is_none() && self.followed.is_empty() && self.wanted().is_empty()
     }
 
-    fn end(mut self) {
-        if !self.batch.is_empty() {
-            self.flush();
+    async fn end(mut self) {
+        while !self.batch.is_empty() || self.dropped > 0 {
+            tokio::time::sleep_until(self.flush_at).await;
+            self.flush().await;
         }
         let ended = LogsEnded {
             subscription_id: self.asked.subscription_id.clone(),

@@ -1,48 +1,48 @@
-//! Following a log. The engine's own following stops at a rotation, at a truncation and when it starts again; so the log is
-//! opened anew after a silence and after every end, and what was seen already is left out (R45).
+//! Follows a container's log: every line, or an explicit gap marker (R45).
+//!
+//! The engine's follow mode stalls or skips whole files when a log rotates quickly, and does not tell its client. Plain
+//! reads are contiguous, so lines come from those: each read overlaps the last line delivered, and a read that no longer
+//! contains that line is a gap. The live stream only triggers reads, and supplies the lines that vanish before one.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::container::LogOutput;
-use bollard::query_parameters::InspectContainerOptions;
+use bollard::errors::Error;
 use futures_util::StreamExt;
 use host_proto::id::ReplicaId;
 use host_proto::limits::LOG_TAIL_LINES;
-use host_proto::message::LogLine;
+use host_proto::message::{LogLine, LogStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Filter, Frames, frame};
+use super::{Filter, Frames, QUERY, frame};
 use crate::docker::Engine;
 use crate::docker::trouble::status_of;
 
-/// After this long without a line the log is opened anew: perhaps the engine has stopped reading it.
-const SILENCE: Duration = Duration::from_secs(60);
-/// Pause before a log that ended is opened again.
-const PAUSE: Duration = Duration::from_secs(1);
-const INSPECT: Duration = Duration::from_secs(10);
+/// The log is read this often while the live stream is silent, in case it has stalled.
+const POLL: Duration = Duration::from_secs(1);
+/// Lines that arrive within this time share one read.
+const GATHER: Duration = Duration::from_millis(100);
+/// Most frames buffered from the live stream, and most lines queued for the consumer.
+const BUFFER: usize = 512;
+/// Extra lines that a read asks for, to reach back to the last one delivered.
+const OVERLAP: usize = 64;
 
 /// What following gives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Followed {
-    /// A line.
+    /// A line, or a gap marker on the error stream.
     Line(LogLine),
     /// The container is gone; there will be no more.
     Gone,
 }
 
-/// Follows the log of one container until it is removed, also while it is started again and again.
+/// Follows the log of one container across restarts, until it is removed.
 pub struct Follower {
-    engine: Arc<Engine>,
-    replica: ReplicaId,
-    container: String,
-    filter: Filter,
-    tail: u32,
-    frames: Option<Frames>,
-    ready: std::collections::VecDeque<LogLine>,
-    place: Place,
-    /// What came last.
-    before: Option<LogOutput>,
+    lines: mpsc::Receiver<LogLine>,
+    _task: JoinSet<()>,
 }
 
 impl Follower {
@@ -54,122 +54,260 @@ impl Follower {
         (tail, since_us): (u32, Option<u64>),
         filter: Filter,
     ) -> Self {
-        let place = Place::from(since_us);
-        let tail = tail.min(LOG_TAIL_LINES);
-        let ready = std::collections::VecDeque::new();
-        Self { engine, replica, container, filter, tail, frames: None, ready, place, before: None }
+        let (out, lines) = mpsc::channel(BUFFER);
+        let (since_us, cursor) = (since_us.unwrap_or(0), Cursor::default());
+        let reader = Reader {
+            engine,
+            replica,
+            container,
+            filter,
+            since_us,
+            out,
+            cursor,
+            live: None,
+            buffered: Vec::new(),
+        };
+        let mut task = JoinSet::new();
+        task.spawn(reader.run(tail.min(LOG_TAIL_LINES)));
+        Self { lines, _task: task }
     }
 
-    /// The next line that the filter wants. May be dropped while it waits: nothing is lost.
+    /// The next line that the filter wants. Cancel safe.
     pub async fn next(&mut self) -> Followed {
-        loop {
-            if let Some(line) = self.ready.pop_front() {
-                return Followed::Line(line);
-            }
-            if self.frames.is_none() {
-                self.open();
-            }
-            let Some(frames) = &mut self.frames else { continue };
-            match tokio::time::timeout(SILENCE, frames.next()).await {
-                Ok(Some(Ok(piece))) => self.take(piece),
-                Ok(Some(Err(_)) | None) => {
-                    if self.is_gone().await {
-                        return Followed::Gone;
-                    }
-                    tokio::time::sleep(PAUSE).await;
-                    self.frames = None;
-                }
-                Err(_) => self.frames = None,
-            }
-        }
-    }
-
-    fn take(&mut self, piece: LogOutput) {
-        if self.before.as_ref().is_some_and(|before| frame::is_repeated(before, &piece)) {
-            return;
-        }
-        for line in frame::lines(&self.replica, piece.clone()) {
-            if self.place.is_new(line.ts_us) && self.filter.wants(&line) {
-                self.ready.push_back(line);
-            }
-        }
-        self.before = Some(piece);
-    }
-
-    fn open(&mut self) {
-        self.before = None;
-        let again = self.place.at_last > 0;
-        let tail = if again { "all".to_owned() } else { self.tail.to_string() };
-        self.place.reopen();
-        self.frames =
-            Some(self.engine.frames(&self.container, &self.filter, true, self.place.last_us, &tail));
-    }
-
-    /// Only an engine that says so makes a container gone (R29).
-    async fn is_gone(&mut self) -> bool {
-        let call = self.engine.docker.inspect_container(&self.container, None::<InspectContainerOptions>);
-        match tokio::time::timeout(INSPECT, call).await {
-            Ok(Err(error)) => status_of(&error) == Some(404),
-            Ok(Ok(_)) | Err(_) => false,
-        }
+        self.lines.recv().await.map_or(Followed::Gone, Followed::Line)
     }
 }
 
-/// How far a log was read. A log is in order of time, so a time and the number of lines with just that time say it. Only
-/// what is read again is compared: the two streams of a container may be a moment out of order as they come.
+/// How far a log was delivered. Time alone cannot say: stdout and stderr are written slightly out of order.
 #[derive(Debug, Clone, Default)]
-struct Place {
-    last_us: Option<u64>,
-    at_last: usize,
-    /// Lines before this time were seen, and so many of just this time; absent when nothing is read again.
-    again: Option<(u64, usize)>,
+struct Cursor {
+    last: Option<LogOutput>,
+    /// How often `last` came in a row: the pieces of a long line can be identical.
+    repeats: usize,
+    newest_us: u64,
+    frames: usize,
 }
 
-impl Place {
-    /// Begins here; nothing older is wanted.
-    fn from(since_us: Option<u64>) -> Self {
-        Self { last_us: since_us, at_last: 0, again: since_us.map(|since| (since, 0)) }
+/// Where a frame lies relative to a cursor.
+#[derive(Debug, PartialEq, Eq)]
+enum Position {
+    Delivered,
+    Next,
+    AfterGap,
+}
+
+impl Cursor {
+    fn advance(&mut self, piece: &LogOutput) {
+        self.repeats = if self.last.as_ref() == Some(piece) { self.repeats + 1 } else { 1 };
+        self.newest_us = self.newest_us.max(frame::time(piece));
+        self.last = Some(piece.clone());
+        self.frames += 1;
     }
 
-    /// The log is opened anew.
-    fn reopen(&mut self) {
-        self.again = self.last_us.map(|last| (last, self.at_last));
+    /// Classifies the frames of one read, in order. Consumes `repeats`, so it is called on a copy.
+    fn seek(&mut self, piece: &LogOutput) -> Position {
+        if self.repeats == 0 {
+            return Position::Next;
+        }
+        if frame::time(piece) > self.newest_us {
+            self.repeats = 0;
+            return Position::AfterGap;
+        }
+        self.repeats -= usize::from(self.last.as_ref() == Some(piece));
+        Position::Delivered
     }
+}
 
-    /// Whether a line was not seen yet; it is then.
-    fn is_new(&mut self, ts_us: u64) -> bool {
-        if let Some((last, seen)) = &mut self.again {
-            match ts_us.cmp(last) {
-                Ordering::Less => return false,
-                Ordering::Equal if *seen > 0 => {
-                    *seen -= 1;
-                    return false;
+struct Reader {
+    engine: Arc<Engine>,
+    replica: ReplicaId,
+    container: String,
+    filter: Filter,
+    since_us: u64,
+    out: mpsc::Sender<LogLine>,
+    cursor: Cursor,
+    live: Option<Frames>,
+    /// Frames of the live stream that are newer than the cursor.
+    buffered: Vec<LogOutput>,
+}
+
+impl Reader {
+    async fn run(mut self, tail: u32) {
+        while let Err(error) = self.read_tail(tail).await {
+            if status_of(&error) == Some(404) {
+                return;
+            }
+            if self.cursor.last.is_some() {
+                break;
+            }
+            sleep(POLL).await;
+        }
+        let mut expected = 0;
+        loop {
+            let was_open = self.live.is_some();
+            self.wait_for_lines().await;
+            let (before, announced) = (self.cursor.frames, self.buffered.len());
+            // A live stream that is new or busy may have gaps of its own.
+            let trust_live = was_open && announced.max(expected) < OVERLAP;
+            match self.catch_up(OVERLAP + 2 * announced.max(expected), trust_live).await {
+                // Only an engine that says so makes a container gone (R29).
+                Err(error) if status_of(&error) == Some(404) => return self.finish(expected >= BUFFER).await,
+                Err(_) => sleep(POLL).await,
+                Ok(()) => {
+                    expected = self.cursor.frames - before;
+                    self.buffered.retain(|piece| frame::time(piece) > self.cursor.newest_us);
+                    if announced >= BUFFER || (announced == 0 && expected > 0) {
+                        // The live stream lags or has stalled.
+                        self.live = None;
+                    }
                 }
-                Ordering::Equal => {}
-                Ordering::Greater => self.again = None,
             }
         }
-        match self.last_us {
-            Some(last) if ts_us < last => {}
-            Some(last) if ts_us == last => self.at_last += 1,
-            _ => (self.last_us, self.at_last) = (Some(ts_us), 1),
+    }
+
+    fn open(&self, follow: bool, tail: &str) -> Frames {
+        let since = self.cursor.last.as_ref().map(|last| frame::time(last).saturating_sub(1_000_000));
+        self.engine.frames(&self.container, &Filter::default(), follow, since, tail)
+    }
+
+    /// The first read. It takes at least one line, to place the cursor.
+    async fn read_tail(&mut self, tail: u32) -> Result<(), Error> {
+        let mut frames = self.open(false, &tail.max(1).to_string());
+        while let Some(piece) = next_frame(&mut frames).await? {
+            if tail == 0 { self.cursor.advance(&piece) } else { self.deliver(piece).await }
         }
-        true
+        Ok(())
+    }
+
+    /// Buffers the live stream until a read is due.
+    async fn wait_for_lines(&mut self) {
+        let mut live = self.live.take().unwrap_or_else(|| self.open(true, &OVERLAP.to_string()));
+        let mut due = Instant::now() + POLL;
+        while self.buffered.len() < BUFFER {
+            let Ok(next) = timeout_at(due, live.next()).await else { break };
+            let Some(Ok(piece)) = next else { return tokio::time::sleep_until(due).await };
+            let is_repeated = self.buffered.iter().any(|before| frame::is_repeated(before, &piece));
+            if frame::time(&piece) > self.cursor.newest_us && !is_repeated {
+                self.buffered.push(piece);
+                due = due.min(Instant::now() + GATHER);
+            }
+        }
+        self.live = Some(live);
+        if self.buffered.len() >= BUFFER {
+            sleep(GATHER / 10).await;
+        }
+    }
+
+    /// Delivers what follows the cursor: from the last `tail` lines if they reach back to it, else from the whole log.
+    async fn catch_up(&mut self, tail: usize, trust_live: bool) -> Result<(), Error> {
+        let mut whole = self.cursor.last.is_none();
+        'read: loop {
+            let mut frames = self.open(false, &if whole { "all".to_owned() } else { tail.to_string() });
+            let mut seeking = self.cursor.clone();
+            while let Some(piece) = next_frame(&mut frames).await? {
+                let time = frame::time(&piece);
+                // Before the first line there is no cursor, and only the live stream can show a gap.
+                let missed_start = self.cursor.last.is_none()
+                    && self.buffered.first().is_some_and(|first| frame::time(first) < time);
+                match seeking.seek(&piece) {
+                    Position::Delivered => continue,
+                    Position::AfterGap if !whole => {
+                        whole = true;
+                        continue 'read;
+                    }
+                    Position::Next if !missed_start => {}
+                    Position::Next | Position::AfterGap => {
+                        if trust_live {
+                            self.deliver_buffered(time).await;
+                        }
+                        self.mark_gap("the log was rotated").await;
+                    }
+                }
+                self.deliver(piece).await;
+            }
+            return Ok(());
+        }
+    }
+
+    /// The container was removed with its log: its last lines exist only in the live stream.
+    async fn finish(mut self, was_behind: bool) {
+        if self.live.is_some() {
+            self.wait_for_lines().await;
+        }
+        let overflowed = self.buffered.len() >= BUFFER;
+        self.deliver_buffered(u64::MAX).await;
+        if overflowed || was_behind {
+            self.mark_gap("the container was removed").await;
+        }
+    }
+
+    async fn deliver_buffered(&mut self, before_us: u64) {
+        let missing = self.cursor.newest_us + 1..before_us;
+        for piece in std::mem::take(&mut self.buffered) {
+            if missing.contains(&frame::time(&piece)) {
+                self.deliver(piece).await;
+            }
+        }
+    }
+
+    async fn deliver(&mut self, piece: LogOutput) {
+        self.cursor.advance(&piece);
+        for line in frame::lines(&self.replica, piece) {
+            if line.ts_us >= self.since_us && self.filter.wants(&line) {
+                // Dropping the receiver aborts this task.
+                let _ = self.out.send(line).await;
+            }
+        }
+    }
+
+    async fn mark_gap(&mut self, cause: &str) {
+        let marker = LogLine {
+            ts_us: self.cursor.newest_us,
+            replica_id: self.replica.clone(),
+            stream: LogStream::Err,
+            text: Some(format!(
+                "[muster] log gap: lines may be missing because {cause} before they were read"
+            )),
+            b64: None,
+            partial: false,
+        };
+        let _ = self.out.send(marker).await;
+    }
+}
+
+/// The next frame of a read. A frame without a timestamp is an error message of the engine, and is skipped.
+async fn next_frame(frames: &mut Frames) -> Result<Option<LogOutput>, Error> {
+    loop {
+        let next =
+            timeout(QUERY, frames.next()).await.map_err(|_| Error::RequestTimeoutError)?.transpose()?;
+        if next.as_ref().is_none_or(|piece| frame::time(piece) > 0) {
+            return Ok(next);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Position::{AfterGap, Delivered, Next};
     use super::*;
+
+    fn reread(delivered: &[u8], read: &[u8]) -> Vec<Position> {
+        let piece =
+            |second: &u8| LogOutput::StdOut { message: format!("1970-01-01T00:00:0{second}Z x").into() };
+        let mut cursor = Cursor::default();
+        delivered.iter().for_each(|second| cursor.advance(&piece(second)));
+        read.iter().map(|second| cursor.seek(&piece(second))).collect()
+    }
 
     #[test]
     fn r45_what_was_seen_is_left_out_when_a_log_is_opened_anew() {
-        let mut place = Place::from(Some(5));
-        let seen = |place: &mut Place, times: &[u64]| -> Vec<bool> {
-            times.iter().map(|time| place.is_new(*time)).collect()
-        };
-        assert_eq!(seen(&mut place, &[4, 5, 6, 8, 7, 8]), [false, true, true, true, true, true]);
-        place.reopen();
-        assert_eq!(seen(&mut place, &[5, 6, 8, 7, 8, 8, 9]), [false, false, false, false, false, true, true]);
+        assert_eq!(reread(&[5, 8, 7], &[8, 7, 6, 9]), [Delivered, Delivered, Next, Next]);
+        assert_eq!(reread(&[8, 8], &[8, 8, 8]), [Delivered, Delivered, Next]);
+        assert_eq!(reread(&[], &[1]), [Next]);
+    }
+
+    #[test]
+    fn a_read_without_the_last_delivered_line_is_a_gap() {
+        assert_eq!(reread(&[1, 2], &[5, 6]), [AfterGap, Next]);
     }
 }

@@ -43,6 +43,11 @@ pub(super) fn is_repeated(before: &LogOutput, piece: &LogOutput) -> bool {
     before == piece && piece.as_ref().ends_with(b"\n")
 }
 
+/// The timestamp of a piece in microseconds; 0 if it has none.
+pub(super) fn time(piece: &LogOutput) -> u64 {
+    timed(piece.as_ref()).0
+}
+
 /// The text of a piece, whatever its bytes are.
 pub(super) fn text(frame: LogOutput) -> String {
     let bytes = frame.into_bytes();
