@@ -8,6 +8,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use outbound::proxy::Proxy;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::task::JoinHandle;
@@ -82,7 +83,10 @@ impl Drop for Connection {
 impl Connection {
     /// Connects; the error is a sentence for people.
     pub(crate) async fn open(endpoint: &Endpoint, tls: &Arc<ClientConfig>) -> Result<Self, String> {
-        let tcp = names::connect(&endpoint.host, endpoint.port).await.map_err(|error| error.to_string())?;
+        let tcp = match Proxy::from_env(&endpoint.host, endpoint.port)? {
+            Some(proxy) => proxy.tunnel(connect(proxy.address()).await).await?,
+            None => connect((&endpoint.host, endpoint.port)).await?,
+        };
         // Small messages must not wait for each other; it is no failure where it cannot be set.
         let _ = tcp.set_nodelay(true);
         let name = ServerName::try_from(endpoint.host.clone())
@@ -108,6 +112,10 @@ impl Connection {
     ) -> Result<Response<Incoming>, String> {
         self.sender.send_request(request).await.map_err(|error| http_words(endpoint, &error))
     }
+}
+
+async fn connect((host, port): (&str, u16)) -> Result<tokio::net::TcpStream, String> {
+    names::connect(host, port).await.map_err(|error| error.to_string())
 }
 
 fn http_words(endpoint: &Endpoint, error: &hyper::Error) -> String {

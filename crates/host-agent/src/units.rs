@@ -1,7 +1,7 @@
 //! Units of systemd: what puts the network in place before the container engine (R41), netd, and the agent. netd is a unit
 //! of its own, so that neither a stop nor an update of the agent touches it, and containers belong to none of them (R39).
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::options::{Options, Setting};
@@ -11,6 +11,11 @@ pub const UNITS: [&str; 3] = ["muster-boot", "muster-netd", "muster-agent"];
 
 /// Where units lie.
 const FOLDER: &str = "/etc/systemd/system";
+/// The proxy variables that `join` ran with. They may hold a password, and unit files are world-readable.
+const PROXY_FILE: &str = "/etc/systemd/system/muster-agent.env";
+/// Services that flush the ruleset when they start.
+const FIREWALLS: &str =
+    "nftables.service netfilter-persistent.service iptables.service firewalld.service ufw.service";
 /// Is there when systemd runs this machine.
 const RUNNING: &str = "/run/systemd/system";
 
@@ -51,6 +56,7 @@ pub async fn install(program: &Path, options: &Options) -> Result<(), UnitError>
         std::fs::write(&path, text(name, program, options))
             .map_err(|source| UnitError::File { path, source })?;
     }
+    save_proxy().map_err(|source| UnitError::File { path: PROXY_FILE.into(), source })?;
     systemctl(&["daemon-reload"]).await?;
     let [boot, netd, agent] = UNITS;
     systemctl(&["enable", "--quiet", boot, netd, agent]).await?;
@@ -70,9 +76,22 @@ pub async fn remove(units: &[&str]) -> Result<(), UnitError> {
     systemctl(&[["disable", "--quiet", "--now"].as_slice(), &there].concat()).await?;
     for name in there {
         let path = path_of(name);
+        // Only the agent has an environment file.
+        let _ = std::fs::remove_file(path.with_extension("env"));
         std::fs::remove_file(&path).map_err(|source| UnitError::File { path, source })?;
     }
     systemctl(&["daemon-reload"]).await
+}
+
+fn save_proxy() -> io::Result<()> {
+    // A temporary file has mode 0600.
+    let mut file = tempfile::NamedTempFile::new_in(FOLDER)?;
+    for name in outbound::proxy::VARIABLES.as_flattened() {
+        if let Ok(value) = std::env::var(name) {
+            writeln!(file, "{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))?;
+        }
+    }
+    file.persist(PROXY_FILE)?.sync_all()
 }
 
 fn path_of(name: &str) -> PathBuf {
@@ -95,7 +114,7 @@ fn text(name: &str, program: &Path, options: &Options) -> String {
     match name {
         "muster-boot" => format!(
             "[Unit]\nDescription=Muster: the network of this host's containers, before there are any\n\
-             After=local-fs.target\nBefore=docker.service\n\n\
+             After=local-fs.target {FIREWALLS}\nBefore=docker.service\n\n\
              [Service]\nType=oneshot\nRemainAfterExit=yes\n{environment}ExecStart={program} agent boot\n\n\
              [Install]\nWantedBy=multi-user.target\n"
         ),
@@ -109,7 +128,8 @@ fn text(name: &str, program: &Path, options: &Options) -> String {
             "[Unit]\nDescription=Muster: the agent of this host\n\
              After=muster-netd.service network-online.target\nWants=muster-netd.service network-online.target\n\
              StartLimitIntervalSec=0\n\n\
-             [Service]\n{environment}ExecStart={program} agent run\nRestart=always\nRestartSec=2\nKillMode=process\n\n\
+             [Service]\n{environment}EnvironmentFile=-{PROXY_FILE}\n\
+             ExecStart={program} agent run\nRestart=always\nRestartSec=2\nKillMode=process\n\n\
              [Install]\nWantedBy=multi-user.target\n"
         ),
     }
@@ -130,7 +150,8 @@ mod tests {
         let program = Path::new("/usr/local/bin/muster");
         let usual = text("muster-agent", program, &Options::default());
         assert!(
-            usual.contains("\nExecStart=/usr/local/bin/muster agent run\n") && !usual.contains("Environment")
+            usual.contains("\nExecStart=/usr/local/bin/muster agent run\n")
+                && !usual.contains("Environment=")
         );
         let moved = Options {
             data_dir: "/data".into(),

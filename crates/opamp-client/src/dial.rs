@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use opamp_proto::agent::Failure;
+use outbound::proxy::Proxy;
 use outbound::trust;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
@@ -59,6 +60,15 @@ pub(crate) async fn dial(
 
 async fn connect(endpoint: &Endpoint) -> Result<TcpStream, String> {
     let (host, port) = (endpoint.host(), endpoint.port());
+    if endpoint.is_tls()
+        && let Some(proxy) = Proxy::from_env(host, port)?
+    {
+        return proxy.tunnel(connect_directly(proxy.address()).await).await;
+    }
+    connect_directly((host, port)).await
+}
+
+async fn connect_directly((host, port): (&str, u16)) -> Result<TcpStream, String> {
     let addresses = tokio::net::lookup_host((host, port))
         .await
         .map_err(|error| format!("the name {host:?} cannot be resolved: {error}"))?;

@@ -5,6 +5,8 @@
 //! `http://` and `https://` poll. The client reconnects, backs off, resends and reports by itself, as the
 //! specification says; an application says what its state is and hears what the server wants.
 //!
+//! TLS connections go through the HTTP proxy in `HTTPS_PROXY`, unless the server is on loopback or in `NO_PROXY`.
+//!
 #![doc = "```no_run"]
 #![doc = include_str!("../examples/minimal.rs")]
 #![doc = "```"]

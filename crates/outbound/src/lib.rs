@@ -1,5 +1,6 @@
-//! What clients that connect out have in common, whatever they speak: [`trust`] decides which servers are believed, and
-//! [`outbox`] moves frames into a WebSocket.
+//! Shared by outbound clients: TLS trust configuration ([`trust`]), HTTP proxy support ([`proxy`]) and the WebSocket
+//! send queue ([`outbox`]).
 
 pub mod outbox;
+pub mod proxy;
 pub mod trust;

@@ -12,6 +12,7 @@ mod connecting;
 mod example;
 mod http_requests;
 mod http_retries;
+mod proxy;
 mod redirects;
 mod remote_config;
 mod stopping;

@@ -1,0 +1,135 @@
+//! `HTTPS_PROXY` and `NO_PROXY`: proxy selection and the CONNECT tunnel. TLS runs end to end inside the tunnel.
+
+use std::net::IpAddr;
+
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+/// The variables that are read. Upper case takes precedence.
+pub const VARIABLES: [[&str; 2]; 2] = [["HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"]];
+
+/// Longest response head accepted from a proxy, in bytes.
+const MAX_HEAD: usize = 16 * 1024;
+
+/// The HTTP proxy to use for one server.
+#[derive(Debug)]
+pub struct Proxy {
+    intercept: Intercept,
+    target: String,
+}
+
+impl Proxy {
+    /// The proxy that the environment names for a TLS server. Loopback servers are never proxied.
+    ///
+    /// # Errors
+    /// When `HTTPS_PROXY` applies and is not an `http://` URL. The message omits the value, which may hold a password.
+    pub fn from_env(host: &str, port: u16) -> Result<Option<Self>, String> {
+        let read = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let [proxy, exempt] = VARIABLES.map(|names| names.into_iter().find_map(read).unwrap_or_default());
+        Self::select(&proxy, &exempt, host, port)
+    }
+
+    fn select(proxy: &str, exempt: &str, host: &str, port: u16) -> Result<Option<Self>, String> {
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        // The matcher knows no ports, and applies `*` to names only.
+        let is_listed = exempt.split(',').any(|entry| ["*", target.as_str()].contains(&entry.trim()));
+        if proxy.is_empty() || is_loopback || is_listed {
+            return Ok(None);
+        }
+        let uri = format!("https://{target}").parse().map_err(|_| format!("invalid server name {host:?}"))?;
+        let through = |proxy: &str| Matcher::builder().https(proxy).no(exempt).build().intercept(&uri);
+        match through(proxy) {
+            Some(intercept) if intercept.uri().scheme_str() == Some("http") => {
+                Ok(Some(Self { intercept, target }))
+            }
+            // The matcher answers `None` for an exempt server and for an invalid URL; a valid URL tells them apart.
+            None if through("http://proxy.invalid").is_none() => Ok(None),
+            _ => Err(format!(
+                "unsupported HTTPS_PROXY: use http://[USER:PASSWORD@]HOST:PORT, or add {host} to NO_PROXY"
+            )),
+        }
+    }
+
+    /// The proxy's host and port.
+    pub fn address(&self) -> (&str, u16) {
+        let uri = self.intercept.uri();
+        (uri.host().unwrap_or_default().trim_matches(['[', ']']), uri.port_u16().unwrap_or(80))
+    }
+
+    /// Turns a connection to the proxy into a tunnel to the server. The caller sets the deadline.
+    ///
+    /// # Errors
+    /// When the proxy is unreachable or refuses; the message names it.
+    pub async fn tunnel<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        connected: Result<S, String>,
+    ) -> Result<S, String> {
+        let ((host, port), target) = (self.address(), &self.target);
+        let failed = |why: String| format!("cannot reach {target} through HTTPS_PROXY {host}:{port}: {why}");
+        let mut stream = connected.map_err(failed)?;
+        let credentials = self.intercept.basic_auth().and_then(|value| value.to_str().ok());
+        let authorization =
+            credentials.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();
+        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{authorization}\r\n");
+        stream.write_all(request.as_bytes()).await.map_err(|error| failed(error.to_string()))?;
+        // Byte by byte, because what follows the head belongs to TLS.
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
+            head.push(stream.read_u8().await.map_err(|error| failed(error.to_string()))?);
+        }
+        let status =
+            String::from_utf8_lossy(&head).split_whitespace().nth(1).and_then(|it| it.parse::<u16>().ok());
+        match status.filter(|_| head.len() < MAX_HEAD) {
+            Some(200..300) => Ok(stream),
+            Some(407) => Err(failed("status 407; check the user and password in the URL".to_owned())),
+            Some(status) => {
+                Err(failed(format!("status {status}; allow CONNECT to this port, or set NO_PROXY")))
+            }
+            None => Err(failed("invalid HTTP response".to_owned())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_proxy_and_loopback_bypass_the_proxy() {
+        for (exempt, host, proxied) in [
+            ("", "cp.example", true),
+            ("other.example,cp.example:1", "cp.example", true),
+            ("", "2001:db8::1", true),
+            ("a, .example", "cp.example", false),
+            ("cp.example:5050", "cp.example", false),
+            ("192.0.2.0/24", "192.0.2.7", false),
+            ("*", "192.0.2.7", false),
+            ("", "localhost", false),
+            ("", "::1", false),
+        ] {
+            let proxy = Proxy::select("proxy.example:3128", exempt, host, 5050).unwrap();
+            assert_eq!(proxy.is_some(), proxied, "{host} with NO_PROXY={exempt}");
+        }
+    }
+
+    #[test]
+    fn an_unsupported_proxy_url_is_an_error_without_its_password() {
+        for url in ["socks5://u:secret@p:1", "https://u:secret@p:1", "http://u:secret @p"] {
+            let error = Proxy::select(url, "", "cp.example", 443).unwrap_err();
+            assert!(error.contains("HTTPS_PROXY") && !error.contains("secret"), "{error}");
+            assert!(Proxy::select(url, "cp.example", "cp.example", 443).unwrap().is_none());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_tunnel_starts_after_the_response_head_and_a_refusal_names_its_status() {
+        let proxy = Proxy::select("http://u:p@proxy.example:3128", "", "cp.example", 443).unwrap().unwrap();
+        let answering = |text: &'static str| Ok(tokio::io::join(text.as_bytes(), Vec::new()));
+        let (rest, sent) = proxy.tunnel(answering("HTTP/1.1 200 OK\r\n\r\ntls")).await.unwrap().into_inner();
+        assert_eq!(rest, b"tls");
+        assert_eq!(sent, b"CONNECT cp.example:443 HTTP/1.1\r\nHost: cp.example:443\r\nProxy-Authorization: Basic dTpw\r\n\r\n");
+        let error = proxy.tunnel(answering("HTTP/1.1 403 Forbidden\r\n\r\n")).await.unwrap_err();
+        assert!(error.contains("proxy.example:3128: status 403"), "{error}");
+    }
+}
