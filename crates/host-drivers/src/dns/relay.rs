@@ -5,41 +5,42 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use hickory_proto::op::{Message, ResponseCode};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::answer::Transport;
 
-/// How long one server may take. The engine's own resolver gives up after some seconds, and all servers have to fit in.
-const TRY_FOR: Duration = Duration::from_millis(1_500);
-/// How long all servers may take together.
-const ALL_FOR: Duration = Duration::from_secs(4);
+/// How long a server may take, as in Docker.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// After this the next server is asked as well, because the engine's resolver waits only four seconds for us.
+const STAGGER: Duration = Duration::from_millis(1_500);
 
-/// Asks one server after the other; the first that gives a usable answer ends it. When none does, what the last one
-/// said is better than nothing.
+/// Asks the servers in order and returns the first usable answer, or else the last error response.
 pub(super) async fn ask(servers: &[SocketAddr], question: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let mut last = None;
-    let all = async {
-        for server in servers {
-            let once = async {
-                match transport {
-                    Transport::Udp => over_udp(*server, question).await,
-                    Transport::Tcp => over_tcp(*server, question).await,
-                }
-            };
-            match timeout(TRY_FOR, once).await {
-                Ok(Ok(answer)) if usable(&answer) => return Some(answer),
-                Ok(Ok(answer)) => last = Some(answer),
-                Ok(Err(error)) => tracing::debug!(%server, "name server {server} failed: {error}"),
-                Err(_) => tracing::debug!(%server, "name server {server} gave no answer"),
-            }
+    let (mut unasked, mut pending, mut last) = (servers.iter(), FuturesUnordered::new(), None);
+    loop {
+        if let Some(server) = unasked.next() {
+            pending.push(exchange(*server, question, transport));
         }
-        None
+        match timeout(STAGGER, pending.next()).await {
+            Ok(Some(Some(answer))) if usable(&answer) => return Some(answer),
+            Ok(Some(answer)) => last = answer.or(last),
+            Ok(None) => return last,
+            Err(_) => {}
+        }
+    }
+}
+
+async fn exchange(server: SocketAddr, question: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    let answer = match transport {
+        Transport::Udp => timeout(TIMEOUT, over_udp(server, question)).await,
+        Transport::Tcp => timeout(TIMEOUT, over_tcp(server, question)).await,
     };
-    let answer = timeout(ALL_FOR, all).await.ok().flatten();
-    answer.or(last)
+    let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    answer.inspect_err(|error| tracing::debug!(%server, "name server {server} failed: {error}")).ok()
 }
 
 /// Another server may know better than one that has trouble or does not serve us.
@@ -59,8 +60,10 @@ async fn over_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     socket.connect(server).await?;
     let number = chance()?;
     socket.send(&numbered(question, number)).await?;
-    let mut buffer = vec![0; 65_535];
     loop {
+        // A pending query holds no buffer.
+        socket.ready(Interest::READABLE | Interest::ERROR).await?;
+        let mut buffer = vec![0; 65_535];
         let length = socket.recv(&mut buffer).await?;
         if answers(&buffer[..length], question, number) {
             return Ok(numbered(&buffer[..length], [question[0], question[1]]));

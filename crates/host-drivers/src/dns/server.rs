@@ -25,9 +25,9 @@ use crate::netd::Config;
 /// Questions a second and asker; beyond it packets are dropped, as by any full queue.
 const QUESTIONS_PER_SECOND: u32 = 5_000;
 /// Questions that wait for other servers: each asker, and all. Each holds a descriptor.
-const WAITING: (usize, usize) = (64, 512);
+const WAITING: (usize, usize) = (1024, 4096);
 /// Connections: each asker, and all.
-const CONNECTIONS: (usize, usize) = (16, 256);
+const CONNECTIONS: (usize, usize) = (128, 512);
 /// How long a connection may be silent, and a question may take to arrive.
 const SILENT: Duration = Duration::from_secs(10);
 
@@ -154,6 +154,8 @@ impl Names {
 fn bound(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_freebind_v4(true)?;
+    // Lets a service publish port 53 on all addresses.
+    socket.set_reuse_port(address.port() == 53)?;
     socket.set_nonblocking(true)?;
     if kind == Type::STREAM {
         // Only over connections that are closing; a listener in the way is still an error.
@@ -172,7 +174,10 @@ fn tcp_socket(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 }
 
 fn udp_socket(address: SocketAddr) -> io::Result<UdpSocket> {
-    UdpSocket::from_std(bound(address, Type::DGRAM, Protocol::UDP)?.into())
+    let socket = bound(address, Type::DGRAM, Protocol::UDP)?;
+    // Room for a burst of queries, as far as `net.core.rmem_max` allows.
+    socket.set_recv_buffer_size(1 << 20)?;
+    UdpSocket::from_std(socket.into())
 }
 
 /// A step of a loop that must not end and must not spin: waits a little after an error of the kernel.

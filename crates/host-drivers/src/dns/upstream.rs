@@ -1,5 +1,5 @@
-//! The host's own name servers: read from its files when something is asked, and again when a file is another. A
-//! systemd-resolved that listens on 127.0.0.53 keeps its real servers in a file of its own.
+//! The host's name servers and search domains, from its resolv.conf. Under systemd-resolved that is the stub on
+//! 127.0.0.53, which netd can reach and which applies split DNS.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long the files are believed without a look at them. A look is two calls of the kernel.
+/// How long the files are believed without a look at them.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// As many servers as glibc reads, and some more.
 const MAX_SERVERS: usize = 8;
@@ -17,19 +17,13 @@ const MAX_SERVERS: usize = 8;
 pub struct ResolverFiles {
     /// What programs of the host read.
     pub etc: PathBuf,
-    /// The real servers behind systemd-resolved.
-    pub resolved: PathBuf,
     /// The port that servers of these files are asked on.
     pub port: u16,
 }
 
 impl Default for ResolverFiles {
     fn default() -> Self {
-        Self {
-            etc: PathBuf::from("/etc/resolv.conf"),
-            resolved: PathBuf::from("/run/systemd/resolve/resolv.conf"),
-            port: 53,
-        }
+        Self { etc: PathBuf::from("/etc/resolv.conf"), port: 53 }
     }
 }
 
@@ -45,7 +39,7 @@ pub(super) struct Upstreams {
 #[derive(Debug)]
 struct Reading {
     looked: Instant,
-    stamps: [Stamp; 2],
+    stamp: Stamp,
     servers: Vec<IpAddr>,
 }
 
@@ -59,12 +53,12 @@ impl Upstreams {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if read.as_ref().is_none_or(|read| now.saturating_duration_since(read.looked) >= LOOK_EVERY) {
-            let stamps = [stamp(&self.files.etc), stamp(&self.files.resolved)];
+            let stamp = stamp(&self.files.etc);
             let servers = match read.take() {
-                Some(old) if old.stamps == stamps => old.servers,
+                Some(old) if old.stamp == stamp => old.servers,
                 _ => self.load(),
             };
-            *read = Some(Reading { looked: now, stamps, servers });
+            *read = Some(Reading { looked: now, stamp, servers });
         }
         let servers = read.iter().flat_map(|read| &read.servers);
         servers.filter(|ip| !ours.contains(ip)).map(|ip| SocketAddr::new(*ip, self.files.port)).collect()
@@ -72,8 +66,7 @@ impl Upstreams {
 
     fn load(&self) -> Vec<IpAddr> {
         let etc = std::fs::read_to_string(&self.files.etc).unwrap_or_default();
-        let resolved = std::fs::read_to_string(&self.files.resolved).ok();
-        let servers = choose(&etc, resolved.as_deref());
+        let servers = parse(&etc);
         tracing::info!(servers = ?servers, "the host's name servers are {servers:?}");
         servers
     }
@@ -84,19 +77,17 @@ fn stamp(path: &PathBuf) -> Stamp {
     Some((meta.modified().ok()?, meta.len()))
 }
 
-/// The real servers: those of the stub are replaced by what is behind it, when that is known.
-fn choose(etc: &str, resolved: Option<&str>) -> Vec<IpAddr> {
-    let stub = |ip: &IpAddr| [IpAddr::from([127, 0, 0, 53]), IpAddr::from([127, 0, 0, 54])].contains(ip);
-    let listed = parse(etc);
-    let behind = resolved.map(parse).unwrap_or_default();
-    if listed.iter().any(stub) && !behind.is_empty() {
-        let rest = listed.into_iter().filter(|ip| !stub(ip));
-        let mut servers = behind;
-        servers.extend(rest);
-        servers.retain(|ip| !stub(ip));
-        return servers;
-    }
-    listed
+/// The host's search domains, which a new container inherits.
+pub(crate) fn host_search_domains() -> Vec<String> {
+    search_domains(&std::fs::read_to_string(ResolverFiles::default().etc).unwrap_or_default())
+}
+
+/// The last `search` or `domain` line wins, as in libc.
+fn search_domains(text: &str) -> Vec<String> {
+    let line = text.lines().rfind(|line| matches!(line.split_whitespace().next(), Some("search" | "domain")));
+    let words =
+        line.unwrap_or_default().split_whitespace().skip(1).take_while(|word| !word.starts_with(['#', ';']));
+    words.filter(|word| *word != ".").map(str::to_owned).collect()
 }
 
 /// The servers of a resolv.conf. A server without an address that stands alone (`fe80::1%eth0`) is left out.
@@ -124,15 +115,12 @@ mod tests {
     }
 
     #[test]
-    fn the_stub_of_resolved_is_replaced_by_what_is_behind_it() {
+    fn the_resolved_stub_and_the_hosts_search_domains_are_used() {
         let stub = "# made by resolved\nnameserver 127.0.0.53\noptions edns0\nsearch corp.example\n";
-        assert_eq!(
-            choose(stub, Some("nameserver 9.9.9.9\nnameserver 2620:fe::fe\n")),
-            ips(&["9.9.9.9", "2620:fe::fe"])
-        );
-        assert_eq!(choose(stub, None), ips(&["127.0.0.53"]));
-        assert_eq!(choose(stub, Some("nameserver 127.0.0.53\n")), ips(&[]));
-        assert_eq!(choose("nameserver 127.0.0.1\n", Some("nameserver 9.9.9.9\n")), ips(&["127.0.0.1"]));
+        assert_eq!(parse(stub), ips(&["127.0.0.53"]));
+        assert_eq!(search_domains(stub), ["corp.example"]);
+        assert_eq!(search_domains("domain a\nsearch b c # d\n"), ["b", "c"]);
+        assert_eq!(search_domains("search .\n"), [""; 0]);
     }
 
     #[test]
@@ -145,8 +133,7 @@ mod tests {
     #[test]
     fn a_changed_file_is_read_again_and_we_never_ask_ourselves() {
         let folder = tempfile::tempdir().unwrap();
-        let files =
-            ResolverFiles { etc: folder.path().join("a"), resolved: folder.path().join("b"), port: 53 };
+        let files = ResolverFiles { etc: folder.path().join("a"), port: 53 };
         std::fs::write(&files.etc, "nameserver 1.1.1.1\nnameserver 10.208.1.1\n").unwrap();
         let upstreams = Upstreams::new(files.clone());
         let ours = HashSet::from([IpAddr::from([10, 208, 1, 1])]);

@@ -21,6 +21,7 @@ pub struct Zone {
     range: Subnet,
     networks: Vec<Network>,
     members: HashMap<IpAddr, Vec<NetworkId>>,
+    own_resolvers: HashSet<Ipv4Addr>,
     projects: HashMap<ProjectId, Project>,
 }
 
@@ -77,6 +78,7 @@ impl Zone {
             range: config.range,
             networks: config.networks.clone(),
             members: members.collect(),
+            own_resolvers: config.own_resolvers.iter().copied().collect(),
             projects,
         }
     }
@@ -91,15 +93,16 @@ impl Zone {
         &self.domain
     }
 
-    /// What there is for a name in lower case without its final dot; none when the address is no neighbour's.
+    /// What there is for a name in lower case without its final dot; none when the query is refused.
     pub(super) fn find(&self, asker: IpAddr, name: &str, wanted: Wanted) -> Option<Found> {
         let IpAddr::V4(v4) = asker else { return None };
         let home = self.networks.iter().find(|network| network.names && network.subnet.contains(v4))?;
         let seen = Sight { zone: self, home, asker };
-        Some(match wanted {
+        let found = match wanted {
             Wanted::Pointer => seen.pointer(name),
             _ => seen.forward(name, wanted),
-        })
+        };
+        (found != Found::Elsewhere || !self.own_resolvers.contains(&v4)).then_some(found)
     }
 }
 
@@ -141,36 +144,49 @@ impl Sight<'_> {
         if name == domain {
             return Found::NoData;
         }
-        if let Some(inner) = name.strip_suffix(domain).and_then(|inner| inner.strip_suffix('.')) {
-            let project = self.home.project.to_ascii_lowercase();
-            return match inner.strip_suffix(project.as_str()) {
-                Some("") => Found::NoData,
-                Some(rest) => rest.strip_suffix('.').map_or(Found::NoName, |local| self.local(local, wanted)),
-                None => Found::NoName,
-            };
+        // Any name on a network of the asker, also of another project that shares the network.
+        let found = self.lookup(self.zone.projects.iter(), name, wanted);
+        if found != Found::NoName {
+            return found;
         }
-        match self.local(name, wanted) {
-            // A bare word is a name of ours or none: asking the world for it would tell the world our names, and
-            // costs a time-out on a host without a way out.
-            Found::NoName if name.is_empty() || name.contains('.') || wanted == Wanted::Zone => {
-                Found::Elsewhere
-            }
+        if let Some(inner) = name.strip_suffix(domain).and_then(|inner| inner.strip_suffix('.')) {
+            let (local, project) = inner.rsplit_once('.').unwrap_or(("", inner));
+            // The rest of the domain is not ours: clouds and companies use `.internal` too.
+            let owner =
+                self.zone.networks.iter().find(|network| network.project.eq_ignore_ascii_case(project));
+            return owner.map_or(Found::Elsewhere, |owner| self.qualified(&owner.project_id, local, wanted));
+        }
+        // A bare word is a name of ours or none: the container tries it again with the host's search domains.
+        if name.is_empty() || name.contains('.') || wanted == Wanted::Zone {
+            Found::Elsewhere
+        } else {
+            Found::NoName
+        }
+    }
+
+    /// A name below a project's domain.
+    fn qualified(&self, id: &ProjectId, name: &str, wanted: Wanted) -> Found {
+        let project = self.zone.projects.get_key_value(id);
+        let is_parent = name.is_empty() || project.is_some_and(|(_, project)| project.above.contains(name));
+        match self.lookup(project.into_iter(), name, wanted) {
+            Found::NoName if is_parent && *id == self.home.project_id => Found::NoData,
             found => found,
         }
     }
 
-    /// A name within the asker's project.
-    fn local(&self, name: &str, wanted: Wanted) -> Found {
-        let Some(project) = self.zone.projects.get(&self.home.project_id) else { return Found::NoName };
-        let Some(values) = project.records.get(name) else {
-            return if project.above.contains(name) && !name.is_empty() {
-                Found::NoData
-            } else {
-                Found::NoName
-            };
-        };
-        let seen: Vec<_> = values.iter().filter(|value| self.sees(&value.network_id)).collect();
-        if seen.is_empty() && !values.is_empty() {
+    /// The addresses that these projects have for a name on the asker's networks.
+    fn lookup<'p>(
+        &self,
+        projects: impl Iterator<Item = (&'p ProjectId, &'p Project)>,
+        name: &str,
+        wanted: Wanted,
+    ) -> Found {
+        let (mut seen, mut is_idle) = (Vec::new(), false);
+        for (id, values) in projects.filter_map(|(id, project)| Some((id, project.records.get(name)?))) {
+            is_idle |= values.is_empty() && *id == self.home.project_id;
+            seen.extend(values.iter().filter(|value| self.sees(&value.network_id)));
+        }
+        if seen.is_empty() && !is_idle {
             return Found::NoName;
         }
         let addresses: Vec<_> = seen

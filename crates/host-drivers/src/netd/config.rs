@@ -1,7 +1,7 @@
 //! What netd serves: the part of a desired state that names and ports need, and nothing of its secrets. It replaces what
 //! was there (R60); nothing is merged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use host_proto::desired::{DesiredRun, DesiredState, Dns, Protocol, Route, RouteKind};
@@ -18,6 +18,9 @@ pub struct Config {
     pub networks: Vec<Network>,
     /// In which networks the owner of an address stands: one that stands in two sees the names of both.
     pub members: BTreeMap<Ipv4Addr, Vec<NetworkId>>,
+    /// Containers with DNS servers of their own. They get REFUSED for external names, so the engine asks those next.
+    #[serde(default)]
+    pub own_resolvers: BTreeSet<Ipv4Addr>,
     /// The names.
     pub dns: Dns,
     /// The ports: routes of kind `tcp` and `udp`.
@@ -48,6 +51,7 @@ impl Config {
             range,
             networks: Vec::new(),
             members: BTreeMap::new(),
+            own_resolvers: BTreeSet::new(),
             dns: Dns::default(),
             routes: Vec::new(),
         }
@@ -81,6 +85,7 @@ impl Config {
             range,
             networks: networks.collect(),
             members,
+            own_resolvers: BTreeSet::new(),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
         }

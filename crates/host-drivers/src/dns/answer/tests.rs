@@ -23,6 +23,7 @@ fn config() -> Config {
     }
     let both = vec!["net_1".parse().unwrap(), "net_2".parse().unwrap()];
     config.members.insert(Ipv4Addr::new(10, 208, 1, 9), both);
+    config.own_resolvers.insert(Ipv4Addr::new(10, 208, 1, 53));
     config.dns.records = vec![
         record("shop", "Web", &["10.208.1.2", "10.208.1.3"]),
         record("shop", "web-1", &["10.208.1.2"]),
@@ -30,6 +31,10 @@ fn config() -> Config {
         record("shop", "db", &["10.208.2.2"]),
         record("shop", "idle", &[]),
         record("shop", "a.b", &["10.208.1.4"]),
+        record("shop", "My_App.v2", &["10.208.1.5"]),
+        record("shop", "api.example.com", &["10.208.1.5"]),
+        record("shop", "db.corp.internal", &["10.208.1.5"]),
+        record("blog", "guest", &["10.208.1.6"]),
         record("blog", "web", &["10.208.3.2"]),
     ];
     config
@@ -124,7 +129,7 @@ fn an_unknown_name_of_ours_is_no_name_and_is_never_asked_elsewhere() {
         "nope",
         "nope.shop.internal",
         "example.com.shop.internal",
-        "x.internal",
+        "x.blog.internal",
         "web.shop.internal.shop.internal",
     ] {
         for kind in [RecordType::A, RecordType::AAAA] {
@@ -246,4 +251,32 @@ proptest! {
         }
         let _ = answer(&zone, MEMBER.parse().unwrap(), &packet, Transport::Udp);
     }
+}
+
+#[test]
+fn names_with_capitals_dots_and_underscores_resolve_in_any_case() {
+    for name in ["My_App.v2", "my_app.V2", "MY_APP.v2.shop.internal", "api.example.com", "db.corp.internal"] {
+        assert_eq!(check(MEMBER, name, RecordType::A), "0 10.208.1.5", "{name}");
+    }
+}
+
+#[test]
+fn parents_of_aliases_and_internal_names_outside_our_projects_are_forwarded() {
+    for name in ["example.com", "corp.internal", "wiki.corp.internal"] {
+        assert_eq!(check(MEMBER, name, RecordType::A), "ask", "{name}");
+    }
+}
+
+#[test]
+fn a_service_of_another_project_resolves_only_on_a_shared_network() {
+    for name in ["guest", "guest.blog.internal"] {
+        assert_eq!(check(MEMBER, name, RecordType::A), "0 10.208.1.6", "{name}");
+        assert_eq!(check("10.208.2.7", name, RecordType::A), "3 SOA", "{name}");
+    }
+}
+
+#[test]
+fn a_container_with_its_own_dns_servers_is_refused_external_names() {
+    assert_eq!(check("10.208.1.53", "example.com", RecordType::A), "5");
+    assert_eq!(check("10.208.1.53", "web-1", RecordType::A), "0 10.208.1.2");
 }

@@ -44,8 +44,7 @@ struct World {
 async fn world(servers: &str, port: u16) -> World {
     let folder = tempfile::tempdir().unwrap();
     write_servers(folder.path(), servers);
-    let files =
-        ResolverFiles { etc: folder.path().join("resolv.conf"), resolved: folder.path().join("none"), port };
+    let files = ResolverFiles { etc: folder.path().join("resolv.conf"), port };
     let mut server = Server::new(&config(), 0, files);
     let at = *server.set(&config()).await[0].1.as_ref().unwrap();
     World { folder, server, at }
@@ -224,4 +223,25 @@ async fn rubbish_is_survived() {
     stream.write_all(&[0, 3, 1, 2, 3]).await.unwrap();
     assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "what is no question ends the connection");
     assert_eq!(over_udp(world.at, "web").await.unwrap(), "0 127.208.1.2");
+}
+
+#[tokio::test]
+async fn hundreds_of_queries_wait_for_a_slow_server_even_after_the_next_was_asked() {
+    const QUERIES: usize = 200;
+    let slow = UdpSocket::bind("127.0.0.25:0").await.unwrap();
+    let port = slow.local_addr().unwrap().port();
+    let silent = UdpSocket::bind(("127.0.0.26", port)).await.unwrap();
+    let world = world("127.0.0.25 127.0.0.26", port).await;
+    let (mut clients, mut held, mut buffer) = (JoinSet::new(), Vec::new(), [0; 512]);
+    for _ in 0..QUERIES {
+        clients.spawn(over_udp(world.at, "example.com"));
+        let (length, from) = timeout(SILENT, slow.recv_from(&mut buffer)).await.unwrap().unwrap();
+        held.push((Message::from_vec(&buffer[..length]).unwrap().into_response(), from));
+    }
+    timeout(SILENT, silent.recv(&mut buffer)).await.unwrap().unwrap();
+    for (answer, to) in held {
+        slow.send_to(&answer.to_vec().unwrap(), to).await.unwrap();
+    }
+    let answers: Vec<String> = clients.join_all().await.into_iter().map(Result::unwrap).collect();
+    assert_eq!(answers, ["0"; QUERIES]);
 }

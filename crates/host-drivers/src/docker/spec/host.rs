@@ -81,6 +81,9 @@ impl Names {
             .map(|(network, _)| format!("{}.{}", network.project, desired.dns.domain))
             .collect();
         search.dedup();
+        if !search.is_empty() {
+            search.extend(crate::dns::host_search_domains());
+        }
         Self {
             servers: (!servers.is_empty()).then_some(servers),
             search: (!search.is_empty()).then_some(search),

@@ -94,7 +94,10 @@ fn everything_of_a_replica_is_asked_for() {
     assert_eq!(body["NetworkingConfig"]["EndpointsConfig"], ends);
     assert_eq!(host["NetworkMode"], "muster-shop-back-1");
     assert_eq!(host["Dns"], json!(["10.208.4.1", "10.208.5.1"]));
-    assert_eq!(host["DnsSearch"], json!(["shop.internal"]));
+    assert_eq!(
+        host["DnsSearch"],
+        json!([vec!["shop.internal".to_owned()], crate::dns::host_search_domains()].concat())
+    );
     assert_eq!(host["ExtraHosts"], json!(["db:1.2.3.4"]));
     let private = json!({"Propagation": "rprivate"});
     assert_eq!(
