@@ -49,6 +49,7 @@ class OneHost:
         self.lab.load()
         self.hosts = self.lab.hosts()
         self.host = self.hosts[0]
+        self.ipv6 = f"fd50:50::{self.host.number}"
         self.foreign = Foreign(self.host)
         self.plane = Plane(world, self.lab)
         self.said = join(self.plane, self.host) if joined else None
@@ -76,8 +77,8 @@ class OneHost:
         check(code == 0, f"{' '.join(argv)} in {project}/{service} ended with {code}: {said}")
         return said
 
-    def poll(self, port, path="/", **options):
-        return Poller(self.world, self.lab.wire.path, self.host.ip, port, path, **options)
+    def poll(self, port, path="/", address=None, **options):
+        return Poller(self.world, self.lab.wire.path, address or self.host.ip, port, path, **options)
 
     def page(self, port, path="/", seconds=3):
         """What a client on the wire gets: text, or None."""

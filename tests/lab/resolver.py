@@ -1,8 +1,9 @@
 """The resolver that hosts of a lab are told to ask: it knows one name, x.test, and prints each question that it hears. Start it on
-the wire: lab.client(sys.executable, resolver.__file__)."""
+the wire: lab.client(sys.executable, resolver.__file__). An argument is another address to listen on."""
 
 import socket
 import struct
+import sys
 
 import wire
 
@@ -29,7 +30,7 @@ def answer(packet):
 
 def main():
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as listener:
-        listener.bind((wire.CLIENT, 53))
+        listener.bind((sys.argv[1] if sys.argv[1:] else wire.CLIENT, 53))
         print("ready", flush=True)
         while True:
             packet, peer = listener.recvfrom(4096)

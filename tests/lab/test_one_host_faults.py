@@ -6,6 +6,7 @@ import time
 
 import plane as planes
 import projects
+import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT, join
 from test_one_host import NEEDS
@@ -135,10 +136,14 @@ def test_r29_an_engine_that_is_gone_for_20_seconds_is_no_reason_to_start_anythin
 @on_each_engine
 def test_h37_r48_flushed_rules_are_back_within_35_seconds(world, engine):
     ground = running(world, engine)
-    poller = ground.poll(WEB)
+    proxied = ground.poll(WEB, address=ground.ipv6)
+    # The flush itself ends translated connections, as it ends Docker's. From then on no request may fail.
     ground.host.run("nft", "flush", "ruleset")
+    translated = ground.poll(WEB, "/cgi-bin/who")
     names_and_walls(ground, 35)
-    poller.unbroken(least=10)
+    wait_for("DNAT again", lambda: sum(wire.CLIENT in text for text in translated.texts()) >= 10, 20)
+    proxied.unbroken(least=10)
+    translated.unbroken(least=10)
     ground.foreign.untouched()
 
 

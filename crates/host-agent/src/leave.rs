@@ -9,7 +9,7 @@ use std::time::Duration;
 use host_drivers::docker::{Engine, EngineOptions, FilePlaces, Look, Observer};
 use host_drivers::files::release;
 use host_drivers::netd;
-use host_drivers::nft::{Nft, Program};
+use host_drivers::nft::{Iptables, Nft, Program};
 use host_proto::DesiredState;
 use host_proto::id::HostId;
 use nix::sys::signal::{Signal, kill};
@@ -133,6 +133,9 @@ fn lists() -> Look {
 /// Names, ports and rules.
 async fn close_net(options: &Options) {
     stop_netd(options).await;
+    if let Err(error) = Iptables::remove().await {
+        tracing::warn!("cannot remove the iptables rules with the comment `muster`: {}", chain(&error));
+    }
     if let Err(error) = Nft::new(Program::new(options.nft.clone())).remove().await {
         tracing::warn!("the firewall's table is still there: {}", chain(&error));
     }

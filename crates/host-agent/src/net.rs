@@ -1,15 +1,20 @@
 //! The host's side of the network: the firewall's table, and netd, which serves names and ports in a process of its own.
 
+mod ports;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
 use host_drivers::docker::events::Hint;
 use host_drivers::netd;
-use host_drivers::nft::{DockerFirewall, Drift, Ensured, Nft, Program};
+use host_drivers::nft::{Drift, Ensured, Iptables, Nft, Program, UdpRoutes};
 use host_proto::desired::{DesiredState, Section};
 use host_proto::message::{HostLogLevel, HostLogSource, NetSelftest};
 use host_proto::report::{ItemResult, ItemState};
-use reconcile::firewall::{self, Subnet};
+use reconcile::firewall::{self, PortFacts, Subnet};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -26,6 +31,16 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// The owner of both.
 pub(crate) struct Net {
     nft: Nft,
+    iptables: Iptables,
+    facts: PortFacts,
+    /// Addresses of running containers; `None` until the engine has answered.
+    running: Option<BTreeSet<Ipv4Addr>>,
+    /// Whether the engine has a network of ours.
+    has_networks: bool,
+    /// What conntrack was last cleaned up for.
+    udp: Option<UdpRoutes>,
+    /// Exists once Docker's rules were seen since boot, so that a restarted agent still misses them.
+    docker_rules_marker: PathBuf,
     client: netd::Client,
     range: Subnet,
     command: Option<Vec<String>>,
@@ -41,6 +56,12 @@ impl Net {
     pub(crate) fn new(options: &Options, range: Subnet, log: HostLog) -> Self {
         Self {
             nft: Nft::new(Program::new(options.nft.clone())),
+            iptables: Iptables::default(),
+            facts: PortFacts::default(),
+            running: None,
+            has_networks: false,
+            udp: None,
+            docker_rules_marker: options.run_dir.join("docker-rules-seen"),
             client: netd::Client::new(options.netd_socket()),
             range,
             command: options.netd_command.clone(),
@@ -70,9 +91,19 @@ impl Net {
 
     /// Puts the table in place, or a closed one when no state is known. What of the state is not in it is told by item.
     pub(crate) async fn firewall(&mut self, state: Option<&DesiredState>) -> Result<Vec<ItemResult>, String> {
+        // A restarted agent must keep the rules of the ports that netd holds.
+        if self.given.is_none()
+            && let Ok(status) = self.client.status().await
+        {
+            self.note_bound(&status.items);
+        }
+        // Without the accept rules translated packets would be dropped, so netd proxies everything.
+        let blocked = self.open_iptables(state).await;
+        let ports =
+            state.filter(|_| blocked.is_none()).map(|state| self.facts.published(state)).unwrap_or_default();
         let (ruleset, refused) = match state {
             Some(state) => {
-                let compiled = firewall::compile(state, self.range);
+                let compiled = firewall::compile_with_ports(state, self.range, &ports);
                 (compiled.ruleset, compiled.refused)
             }
             None => (firewall::closed(self.range), Vec::new()),
@@ -82,12 +113,16 @@ impl Net {
         match ensured.map_err(|error| chain(&error))? {
             Ensured::InPlace | Ensured::Applied => {}
             Ensured::Restored(drift) => {
+                self.udp = None;
                 let what = match drift {
                     Drift::Missing => "was removed",
                     Drift::Altered => "was changed",
                 };
                 self.warn(&format!("our table of the firewall {what} by somebody; it is in place again"));
             }
+        }
+        if let Some(state) = state {
+            self.delete_stale_flows(state, ports).await;
         }
         let result = |refused: firewall::Refused| ItemResult {
             section: Section::Firewall,
@@ -98,19 +133,12 @@ impl Net {
             attempts: 0,
             retry_in_ms: None,
         };
-        Ok(refused.into_iter().map(result).collect())
+        Ok(refused.into_iter().map(result).chain(blocked).collect())
     }
 
-    /// Whether the engine's own rules are there. Nothing waits for the answer.
-    pub(crate) async fn look_at_docker(&mut self) {
-        let missing = self.nft.docker_firewall().await.is_ok_and(|found| found == DockerFirewall::Missing);
-        if missing && self.selftest.docker_firewall_ok {
-            self.warn(
-                "docker_firewall_missing: the engine's own rules are gone, containers have no way out; a restart of the \
-                 engine brings them back",
-            );
-        }
-        self.selftest.docker_firewall_ok = !missing;
+    fn note_bound(&mut self, items: &[netd::ItemStatus]) {
+        let bound = items.iter().filter(|item| item.section == Section::Routes && item.error.is_none());
+        self.facts.bound = bound.map(|item| item.id.clone()).collect();
     }
 
     /// Before anything is stopped: nothing leads to it any more. What else there is to say is said by [`Net::serve`].
@@ -136,20 +164,17 @@ impl Net {
             Err(error) => {
                 self.given = None;
                 self.selftest.dns_ok = false;
-                return vec![down(&error)];
+                return vec![failed(Section::Dns, "netd", "names and ports", &error)];
             }
         };
         self.selftest.dns_ok = !items.iter().any(|item| item.section == Section::Dns && item.error.is_some());
-        let result = |item: netd::ItemStatus| ItemResult {
-            section: item.section,
-            id: item.id,
-            name: item.name,
-            state: ItemState::Failed,
-            error: item.error,
-            attempts: 0,
-            retry_in_ms: None,
-        };
-        items.into_iter().filter(|item| item.error.is_some()).map(result).collect()
+        self.note_bound(&items);
+        let failure =
+            |item: &netd::ItemStatus| Some(failed(item.section, &item.id, &item.name, item.error.as_ref()?));
+        let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).collect();
+        self.down = self.firewall(Some(state)).await.err();
+        failures.extend(self.check_docker_rules(state).await);
+        failures
     }
 
     async fn give(&mut self, config: netd::Config) -> Result<Vec<netd::ItemStatus>, String> {
@@ -206,11 +231,11 @@ impl Net {
     }
 }
 
-fn down(error: &str) -> ItemResult {
+fn failed(section: Section, id: &str, name: &str, error: &str) -> ItemResult {
     ItemResult {
-        section: Section::Dns,
-        id: "netd".to_owned(),
-        name: "names and ports".to_owned(),
+        section,
+        id: id.to_owned(),
+        name: name.to_owned(),
         state: ItemState::Failed,
         error: Some(error.to_owned()),
         attempts: 0,

@@ -1,5 +1,6 @@
-//! Ports that a host publishes: connections and packets go to the replicas that answer for a route, in turn. A change of
-//! replicas does not touch the listening socket and no connection that goes on: an update has no gap.
+//! The sockets of published ports. Binding reserves a port and shows when another program has it. The sockets also
+//! proxy what DNAT does not translate: loopback, IPv6, and connections from this host's replicas. A change of replicas
+//! touches neither the listening socket nor open connections.
 //!
 //! `balance` chooses, `tcp` and `udp` carry (packets by a `door`), `lives` ends what leads to a replica that is gone.
 
@@ -29,12 +30,8 @@ use balance::Pool;
 use door::Door;
 use lives::Lives;
 
-/// Connections of one route at the same time. Those over it wait in the kernel's queue.
-const PER_ROUTE: usize = 4096;
 /// How long sessions go on after their replica is gone.
 const AFTERLIFE: Duration = Duration::from_secs(30);
-/// Descriptors that are left to everything else: listeners, names, the control socket.
-const SPARE_DESCRIPTORS: usize = 1024;
 
 /// The ports of a host.
 #[derive(Debug)]
@@ -65,7 +62,6 @@ struct Listener {
 #[derive(Debug)]
 struct Served {
     pool: Mutex<Pool>,
-    limit: Arc<Semaphore>,
     budget: Arc<Semaphore>,
     lives: Lives,
     counters: Counters,
@@ -113,7 +109,8 @@ struct Counters {
 impl Ports {
     /// Ports for a process that may hold so many descriptors.
     pub fn new(descriptors: usize) -> Self {
-        let sessions = (descriptors.saturating_sub(SPARE_DESCRIPTORS) / 2).max(16);
+        // A session takes two descriptors; a third of the limit is left for listeners, DNS and the control socket.
+        let sessions = (descriptors / 3).clamp(16, Semaphore::MAX_PERMITS);
         Self {
             budget: Arc::new(Semaphore::new(sessions)),
             lives: Lives::new(AFTERLIFE),
@@ -129,12 +126,14 @@ impl Ports {
     pub async fn set(&mut self, config: &Config) -> Vec<PortResult> {
         let wanted: Vec<_> =
             config.routes.iter().filter_map(|route| Some((Key::of(route)?, route))).collect();
+        let mut by_port: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
+        for (at, (key, _)) in wanted.iter().enumerate() {
+            by_port.entry(key.port).or_default().push(at);
+        }
+        let same_port = |key: &Key| by_port.get(&key.port).into_iter().flatten().copied();
         let covered: Vec<Option<usize>> =
-            wanted.iter().map(|it| wanted.iter().position(|by| covers(by, it))).collect();
-        let is_served = |key: &Key| {
-            let mut all = wanted.iter().zip(&covered);
-            all.any(|((other, _), cover)| other == key && cover.is_none())
-        };
+            wanted.iter().map(|it| same_port(&it.0).find(|by| covers(&wanted[*by], it))).collect();
+        let is_served = |key: &Key| same_port(key).any(|at| wanted[at].0 == *key && covered[at].is_none());
         let gone: Vec<_> = self.listeners.extract_if(.., |key, _| !is_served(key)).collect();
         for (_, mut listener) in gone {
             // Waited for: the port may be wanted in the same breath, on another address.
@@ -147,7 +146,7 @@ impl Ports {
         order.sort_by_key(|at| covered[*at].is_some());
         for at in order {
             let (key, route) = wanted[at];
-            let taken = wanted[..at].iter().any(|(other, _)| *other == key);
+            let taken = same_port(&key).any(|other| other < at && wanted[other].0 == key);
             let by = covered[at].filter(|by| listening[*by].is_ok());
             listening[at] = match (taken, by) {
                 (true, _) => Err(io::Error::new(
@@ -192,7 +191,6 @@ impl Ports {
             .ok_or_else(|| io::Error::other("the kernel gave no address for the socket"))?;
         let served = Arc::new(Served {
             pool: Mutex::new(Pool::new(upstreams)),
-            limit: Arc::new(Semaphore::new(PER_ROUTE)),
             budget: Arc::clone(&self.budget),
             lives: self.lives.clone(),
             counters: Counters::default(),
@@ -271,6 +269,10 @@ impl Key {
         if self.protocol == Protocol::Tcp {
             // Only over connections that are closing; a listener in the way is still an error.
             socket.set_reuse_address(true)?;
+        }
+        if self.port == 53 && address.ip().is_unspecified() {
+            // Our DNS server has this port on the gateways; its more specific sockets keep their traffic.
+            socket.set_reuse_port(true)?;
         }
         socket.bind(&address.into())?;
         if self.protocol == Protocol::Tcp {

@@ -1,11 +1,14 @@
 //! The firewall table in the kernel, by the `nft` program: put in place at once or not at all, and looked after on every
-//! pass (R48). Only the table of ours is ever written; what the engine and others keep stays as it is.
+//! pass (R48). Outside of our table only the accept rules of `iptables` are written.
 //!
 //! The kernel counts how often its rules were changed. As long as that number is the one that our own change left
 //! behind, nothing needs to be listed and no process is started.
 
+mod conntrack;
 mod docker;
 mod generation;
+mod iptables;
+mod netlink;
 mod program;
 
 use std::io;
@@ -13,7 +16,9 @@ use std::io;
 use reconcile::firewall::{Ruleset, TABLE};
 use sha2::{Digest, Sha256};
 
+pub use conntrack::UdpRoutes;
 pub use docker::{Backend, DockerFirewall};
+pub use iptables::Iptables;
 pub use program::{NftError, Program};
 
 /// How often a table is applied again when others change rules at the same moment, so that what was listed cannot be

@@ -2,16 +2,18 @@
 //! bridge of ours begins with `mst`, so a network that the table does not know yet is refused by its name alone.
 //!
 //! The table stands beside the engine's own rules and a step before them. A packet has to pass both: what is accepted
-//! here can still be dropped there (R49), what is refused here is refused. Nothing else on the machine is touched.
+//! here can still be dropped there (R49), what is refused here is refused.
 
 mod block;
 mod explicit;
+mod ports;
 mod ruleset;
 
 use host_proto::desired::{DesiredState, Egress, Network};
 use host_proto::id::RuleId;
 
 pub use block::{BadBlock, Block, Subnet};
+pub use ports::{PortFacts, PublishedPort};
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
 
 use ruleset::{Chains, Zone};
@@ -42,11 +44,16 @@ pub struct Refused {
 /// - Out of a network with `egress: allow` the world can be reached, but no address of `range` and no service of this
 ///   host. With `deny` nothing can.
 /// - The host answers names on the network's own gateway and echo requests, nothing else.
-/// - Into a network comes what belongs to a connection that began within, and what a rule allows. Published ports need
-///   no rule: the host itself connects, and what the host sends is not filtered.
+/// - Into a network comes what belongs to a connection that began within, and what a rule allows. What the host
+///   sends is not filtered.
 /// - The rules of the state come before these, in their order; the first that fits decides.
 /// - What belongs to a connection that was accepted once goes on, but for what a network began that is closed now.
 pub fn compile(state: &DesiredState, range: Subnet) -> Compiled {
+    compile_with_ports(state, range, &[])
+}
+
+/// [`compile`] with DNAT rules for published ports. Networks with `egress: allow` may connect to those ports too.
+pub fn compile_with_ports(state: &DesiredState, range: Subnet, ports: &[PublishedPort]) -> Compiled {
     let mut refused = Vec::new();
     let mut zones: Vec<Zone> = Vec::new();
     for network in &state.networks {
@@ -61,12 +68,12 @@ pub fn compile(state: &DesiredState, range: Subnet) -> Compiled {
             refused.push(refusal(&rule.id, reason));
         }
     }
-    Compiled { ruleset: Ruleset::new(&zones, &chains, range), refused }
+    Compiled { ruleset: Ruleset::new(&zones, &chains, range, ports), refused }
 }
 
 /// The table for a host that knows no state: nothing passes from or to a network of ours.
 pub fn closed(range: Subnet) -> Ruleset {
-    Ruleset::new(&[], &Chains::default(), range)
+    Ruleset::new(&[], &Chains::default(), range, &[])
 }
 
 fn refusal(id: &RuleId, reason: String) -> Refused {

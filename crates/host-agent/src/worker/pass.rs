@@ -57,6 +57,8 @@ impl Worker {
         self.crashes.observe(now, &actual);
         self.ask_replicas(state.as_deref(), &actual).await;
         actual.set_health(&self.prober.states().borrow());
+        let by_name = self.parts.engines.hands().is_some_and(|hands| hands.engine.picks_gateway_by_name());
+        self.parts.net.observe(state.as_deref(), &actual, by_name).await;
         self.give_up_pulls(state.as_deref());
         let plan = self.decide(&actual);
         let memory = &mut self.memory;
@@ -176,10 +178,7 @@ impl Worker {
             match phase {
                 Phase::Networks => self.firewall(),
                 Phase::Files => self.lead_away().await,
-                Phase::Replicas => {
-                    self.serve().await;
-                    self.parts.net.look_at_docker().await;
-                }
+                Phase::Replicas => self.serve().await,
                 Phase::Volumes | Phase::Cleanup => {}
             }
         }

@@ -18,6 +18,13 @@ const MTU: &str = "com.docker.network.driver.mtu";
 const TRUSTED: &str = "com.docker.network.bridge.trusted_host_interfaces";
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
+impl super::Engine {
+    /// Whether a container's default route is on the network whose name sorts first, rather than on its first network.
+    pub fn picks_gateway_by_name(&self) -> bool {
+        self.api < ApiVersion::GATEWAY_PRIORITY
+    }
+}
+
 /// What the engine is asked for.
 pub(crate) fn request(host: &HostId, network: &Network, api: ApiVersion) -> NetworkCreateRequest {
     let config = IpamConfig {

@@ -14,14 +14,16 @@ use socket2::Socket;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
+use super::relay::BUFFER;
+
 /// The socket of a route.
 #[derive(Debug)]
 pub(super) struct Door {
     socket: UdpSocket,
 }
 
-/// A packet's length, who sent it, and to which address of ours, where the kernel says.
-pub(super) type Received = (usize, SocketAddr, Option<IpAddr>);
+/// A packet, who sent it, and to which address of ours, where the kernel says.
+pub(super) type Received = (Vec<u8>, SocketAddr, Option<IpAddr>);
 
 impl Door {
     /// The door of a bound socket.
@@ -35,8 +37,10 @@ impl Door {
     }
 
     /// Waits for a packet.
-    pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
-        self.socket.async_io(Interest::READABLE, || self.receive_now(buffer)).await
+    pub(super) async fn receive(&self) -> io::Result<Received> {
+        self.socket
+            .async_io(Interest::READABLE, || BUFFER.with_borrow_mut(|buffer| self.receive_now(buffer)))
+            .await
     }
 
     /// Sends a packet from an address of ours.
@@ -66,7 +70,8 @@ impl Door {
             ControlMessageOwned::Ipv6PacketInfo(info) => Some(IpAddr::V6(info.ipi6_addr.s6_addr.into())),
             _ => None,
         });
-        Ok((message.bytes, from, to))
+        let length = message.bytes;
+        Ok((buffer[..length].to_vec(), from, to))
     }
 
     fn send_now(&self, packet: &[u8], to: SocketAddr, from: Option<IpAddr>) -> io::Result<usize> {

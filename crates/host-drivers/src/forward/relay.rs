@@ -21,7 +21,7 @@ const HALF_SILENT: Duration = Duration::from_secs(600);
 
 thread_local! {
     /// One buffer for all sessions of a thread: it is never held over a wait.
-    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK]);
+    pub(super) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK]);
 }
 
 /// Bytes carried, and when last.

@@ -16,24 +16,19 @@ const CONNECT_FOR: Duration = Duration::from_secs(2);
 /// How long all may take together.
 const ALL_FOR: Duration = Duration::from_secs(10);
 
-/// Takes in connections until it is dropped. Room is found first: while there is none, the kernel's queue holds them.
+/// Takes in connections until it is dropped. While descriptors are short, the kernel's queue holds them.
 pub(super) async fn accept(listener: TcpListener, served: Arc<Served>) {
     loop {
-        let (Ok(own), Ok(shared)) = tokio::join!(
-            Arc::clone(&served.limit).acquire_owned(),
-            Arc::clone(&served.budget).acquire_owned()
-        ) else {
-            return;
-        };
         match listener.accept().await {
             Ok((client, _)) => {
+                let Ok(permit) = Arc::clone(&served.budget).acquire_owned().await else { return };
                 let served = Arc::clone(&served);
                 tokio::spawn(async move {
                     served.counters.accepted.fetch_add(1, Ordering::Relaxed);
                     served.counters.active.fetch_add(1, Ordering::Relaxed);
                     session(client, &served).await;
                     served.counters.active.fetch_sub(1, Ordering::Relaxed);
-                    drop((own, shared));
+                    drop(permit);
                 });
             }
             // Out of descriptors, or the client was gone already: in both cases later is better than at once.

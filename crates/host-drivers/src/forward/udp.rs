@@ -2,12 +2,14 @@
 //! is silent for a minute is forgotten.
 
 use std::collections::HashMap;
-use std::io;
+use std::io::{self, Read as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use socket2::SockRef;
+use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
@@ -15,11 +17,10 @@ use tokio::time::timeout;
 use super::Served;
 use super::door::Door;
 use super::lives::Life;
+use super::relay::BUFFER;
 
 /// How long client and replica may both be silent.
 const SILENT: Duration = Duration::from_secs(60);
-/// Longest packet there can be.
-const MAX_PACKET: usize = 65_535;
 
 /// Who sends, and to which address of ours: what an answer needs to find back.
 type Client = (SocketAddr, Option<IpAddr>);
@@ -38,7 +39,7 @@ struct Session {
 /// What a session holds while it goes on.
 struct Held {
     life: Life,
-    _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
+    _permit: OwnedSemaphorePermit,
 }
 
 /// What a packet needs on its way.
@@ -51,11 +52,10 @@ struct Way {
 /// Takes in packets until it is dropped; then the ways back end with their silence.
 pub(super) async fn receive(door: Door, served: Arc<Served>) {
     let way = Way { table: Table::default(), door: Arc::new(door), served };
-    let mut buffer = vec![0; MAX_PACKET];
     loop {
-        match way.door.receive(&mut buffer).await {
-            Ok((length, from, to)) => {
-                if way.send((from, to), &buffer[..length]).await.is_none() {
+        match way.door.receive().await {
+            Ok((packet, from, to)) => {
+                if way.send((from, to), &packet).await.is_none() {
                     way.served.counters.dropped.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -95,10 +95,7 @@ impl Way {
             }
             forget(&self.table, client, &session);
         }
-        let permits = (
-            Arc::clone(&self.served.limit).try_acquire_owned().ok()?,
-            Arc::clone(&self.served.budget).try_acquire_owned().ok()?,
-        );
+        let permit = Arc::clone(&self.served.budget).try_acquire_owned().ok()?;
         let upstream = *self.served.pool().order(Instant::now()).first()?;
         let session = Arc::new(Session {
             upstream,
@@ -107,7 +104,7 @@ impl Way {
             over: Notify::new(),
         });
         lock(&self.table).insert(client, Arc::clone(&session));
-        let held = Held { life: self.served.lives.begin(upstream.ip()), _permits: permits };
+        let held = Held { life: self.served.lives.begin(upstream.ip()), _permit: permit };
         self.spawn_way_back(client, Arc::clone(&session), held);
         Some(session)
     }
@@ -128,18 +125,17 @@ impl Way {
 /// Carries answers until both sides were silent for long, the replica refuses, or the session is over. It does not hold
 /// the route's socket: a port that is closed is free at once.
 async fn way_back(session: &Session, door: &Weak<Door>, client: Client, served: &Served, mut held: Held) {
-    let mut buffer = vec![0; MAX_PACKET];
     loop {
         let received = tokio::select! {
-            received = timeout(SILENT, session.socket.recv(&mut buffer)) => received,
+            received = timeout(SILENT, reply(&session.socket)) => received,
             () = session.over.notified() => return,
             () = held.life.over() => return,
         };
         match received {
-            Ok(Ok(length)) => {
-                served.counters.bytes_out.fetch_add(length as u64, Ordering::Relaxed);
+            Ok(Ok(packet)) => {
+                served.counters.bytes_out.fetch_add(packet.len() as u64, Ordering::Relaxed);
                 let Some(door) = door.upgrade() else { return };
-                let _ = door.send(&buffer[..length], client.0, client.1).await;
+                let _ = door.send(&packet, client.0, client.1).await;
             }
             Ok(Err(_)) => {
                 served.pool().failed(session.upstream, Instant::now());
@@ -149,6 +145,13 @@ async fn way_back(session: &Session, door: &Weak<Door>, client: Client, served: 
             Err(_) => return,
         }
     }
+}
+
+/// Waits for a packet without holding a buffer.
+async fn reply(socket: &UdpSocket) -> io::Result<Vec<u8>> {
+    let read =
+        |buffer: &mut Vec<u8>| (&*SockRef::from(socket)).read(buffer).map(|length| buffer[..length].to_vec());
+    socket.async_io(Interest::READABLE | Interest::ERROR, || BUFFER.with_borrow_mut(read)).await
 }
 
 async fn connected(upstream: SocketAddr) -> io::Result<UdpSocket> {

@@ -1,16 +1,11 @@
 //! Whether the engine's own chains are there. They vanish when somebody flushes or reloads all rules (docker/for-linux
 //! #1472), and the engine does not notice.
 
-use std::path::Path;
-
 use serde::Deserialize;
 use tokio::process::Command;
 
 use super::generation;
 use super::program::{NftError, Program};
-
-/// Names of tables that exist when rules of the old kind are in use, one a line.
-const OLD_TABLES: &str = "/proc/net/ip_tables_names";
 
 /// How the engine's rules stand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +80,7 @@ async fn find(program: &Program) -> Result<Option<Backend>, NftError> {
     if let Some(backend) = backend_in(&listing) {
         return Ok(Some(backend));
     }
-    if !Path::new(OLD_TABLES).exists() {
+    if !super::iptables::has_legacy_filter() {
         return Ok(None);
     }
     let listed = Command::new("iptables-legacy").args(["-w", "2", "-n", "-L", "DOCKER"]).output().await;

@@ -55,8 +55,17 @@ impl Program {
 
     /// Gives a batch to nft: all of it or nothing.
     pub(super) async fn apply(&self, batch: &str) -> Result<(), NftError> {
-        let output = self.run(&["-f", "-"], batch).await?;
-        if output.status.success() { Ok(()) } else { Err(refusal(&output)) }
+        self.output(&["-f", "-"], batch).await.map(drop)
+    }
+
+    /// The standard output of a successful run.
+    pub(super) async fn output(&self, arguments: &[&str], input: &str) -> Result<String, NftError> {
+        let output = self.run(arguments, input).await?;
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(refusal(&output))
+        }
     }
 
     /// How nft prints a table, without counters and handles; none when there is no such table.

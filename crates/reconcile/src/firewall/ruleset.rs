@@ -9,6 +9,7 @@ use host_proto::id::NetworkId;
 use sha2::{Digest, Sha256};
 
 use super::block::Subnet;
+use super::ports::{self, PublishedPort};
 
 /// Family and name of the table: all that is ours in the kernel's rules.
 pub const TABLE: &str = "inet muster";
@@ -54,20 +55,31 @@ pub(super) fn is_bridge(name: &str) -> bool {
 }
 
 impl Ruleset {
-    pub(super) fn new(zones: &[Zone], chains: &Chains, range: Subnet) -> Self {
+    pub(super) fn new(zones: &[Zone], chains: &Chains, range: Subnet, published: &[PublishedPort]) -> Self {
         let mut text = format!("table {TABLE} {{\n");
         for (name, lines) in hooks(zones) {
             chain(&mut text, &name, &lines);
         }
         chain(&mut text, "leaving", &dispatch(zones, "from", REJECT));
-        chain(&mut text, "entering", &["jump net_in".to_owned(), "drop".to_owned()]);
+        let mut entering = vec!["jump net_in".to_owned(), "drop".to_owned()];
+        if !published.is_empty() {
+            entering.insert(1, "ct status dnat accept".to_owned());
+            for (name, lines) in ports::chains(published) {
+                chain(&mut text, name, &lines);
+            }
+        }
+        chain(&mut text, "entering", &entering);
         chain(&mut text, "to_host", &dispatch(zones, "host", REJECT));
         chain(&mut text, "net_out", &chains.net_out);
         chain(&mut text, "net_in", &chains.net_in);
         chain(&mut text, "host_in", &chains.host_in);
         for zone in zones {
             chain(&mut text, &format!("from_{}", zone.bridge), &from(zone, range));
-            chain(&mut text, &format!("host_{}", zone.bridge), &host(zone));
+            let mut to_host = host(zone);
+            if zone.world && !published.is_empty() {
+                to_host.push("meta nfproto ipv4 jump published_in".to_owned());
+            }
+            chain(&mut text, &format!("host_{}", zone.bridge), &to_host);
         }
         text.push_str("}\n");
         Self { text }

@@ -235,3 +235,39 @@ fn the_batch_replaces_the_table_whether_there_is_one_or_not() {
     assert!(!batch.contains("flush"));
     assert_eq!(ruleset.hash().len(), 64);
 }
+
+#[test]
+fn only_bound_ipv4_ports_are_translated_and_only_to_ready_replicas() {
+    use host_proto::desired::{Route, RouteKind, Upstream};
+    let route = |port: u16, ip: &str| Route {
+        id: format!("rte_{port}").parse().unwrap(),
+        kind: RouteKind::Udp,
+        listen_ip: ip.parse().ok(),
+        listen_port: Some(port),
+        hosts: Vec::new(),
+        upstreams: [2, 3]
+            .map(|n| Upstream {
+                replica_id: format!("rep_{n}").parse().unwrap(),
+                ip: [10, 208, 1, n].into(),
+                port: port + 10,
+            })
+            .to_vec(),
+    };
+    let mut state = state(vec![network(1, Egress::Allow), network(2, Egress::Deny)], vec![]);
+    state.routes =
+        vec![route(1, ""), route(2, "0.0.0.0"), route(3, "127.0.0.1"), route(4, "fd00::1"), route(5, "")];
+    let mut facts =
+        PortFacts { bound: (1..=4).map(|n| format!("rte_{n}")).collect(), ..PortFacts::default() };
+    let compiled = compile_with_ports(&state, range(), &facts.published(&state));
+    assert_eq!(
+        lines_of(&compiled, "published")[3..],
+        [
+            "udp dport { 1, 2 } numgen inc mod 2 0 dnat ip to 10.208.1.2 : udp dport map { 1 : 11, 2 : 12 }",
+            "udp dport { 1, 2 } dnat ip to 10.208.1.3 : udp dport map { 1 : 11, 2 : 12 }",
+        ]
+    );
+    let reaches_ports = |chain| lines_of(&compiled, chain).concat().contains("published_in");
+    assert!(reaches_ports("host_mst0000000001") && !reaches_ports("host_mst0000000002"));
+    facts.ready.insert("rep_3".parse().unwrap(), None);
+    assert_eq!(facts.published(&state)[0].backends, ["10.208.1.3:11".parse().unwrap()]);
+}

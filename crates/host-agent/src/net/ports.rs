@@ -1,0 +1,98 @@
+//! What published ports need besides our table: ready backends, accept rules in iptables, and conntrack cleanup.
+//! Also notices when Docker's own rules have been flushed.
+
+use host_drivers::nft::{Backend, DockerFirewall, NftError, UdpRoutes};
+use host_proto::desired::{DesiredState, Protocol, Section};
+use host_proto::report::{HealthState, ItemResult};
+use reconcile::firewall::PublishedPort;
+use reconcile::{Actual, Container, ContainerState};
+
+use super::{Net, failed};
+use crate::link::chain;
+
+const DOCKER_RULES_MISSING: &str = "flushed by another program, so containers have no outbound network; run `systemctl restart docker` on the host";
+
+impl Net {
+    /// Takes stopped and unhealthy containers out of the DNAT rules, without waiting for the control plane.
+    /// `gateway_by_name`: the engine gives a container its default route on the network whose name sorts first.
+    pub(crate) async fn observe(
+        &mut self,
+        state: Option<&DesiredState>,
+        actual: &Actual,
+        gateway_by_name: bool,
+    ) {
+        self.has_networks = actual.networks.known().is_some_and(|networks| !networks.ours.is_empty());
+        let (Some(state), Some(containers)) = (state, actual.containers.known()) else { return };
+        let running = || containers.iter().filter(|it| it.state == ContainerState::Running);
+        let gateway =
+            |it: &Container| it.networks.values().next().copied().flatten().filter(|_| gateway_by_name);
+        let ready = running().filter(|it| matches!(it.health, HealthState::None | HealthState::Healthy));
+        self.facts.ready = ready.map(|it| (it.replica_id.clone(), gateway(it))).collect();
+        self.running = Some(running().flat_map(|it| it.networks.values().flatten().copied()).collect());
+        // `serve` repeats this later in the pass and reports a failure.
+        let _ = self.firewall(Some(state)).await;
+    }
+
+    /// Puts the accept rules in place. A failure is an item for the host's status.
+    pub(super) async fn open_iptables(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
+        state.filter(|state| !state.networks.is_empty())?;
+        // Docker may edit a chain between our listing and our batch, so one failure is retried.
+        self.iptables.ensure().await.err()?;
+        let cause = match self.iptables.ensure().await.err()? {
+            NftError::Refused(output) => output,
+            other => chain(&other),
+        };
+        let error = format!(
+            "cannot add accept rules, so published ports are proxied and hide client addresses: {cause}"
+        );
+        Some(failed(Section::Firewall, "iptables", "iptables", &error))
+    }
+
+    /// Cleans up conntrack after UDP ports, their backends or the running containers have changed.
+    pub(super) async fn delete_stale_flows(&mut self, state: &DesiredState, mut ports: Vec<PublishedPort>) {
+        let Some(running) = self.running.clone() else { return };
+        ports.retain(|port| port.protocol == Protocol::Udp);
+        let subnets = state.networks.iter().filter_map(|network| network.subnet.parse().ok());
+        let routes = UdpRoutes { ports, subnets: subnets.chain([self.range]).collect(), running };
+        let is_clean = match &self.udp {
+            Some(before) => *before == routes || (before.ports.is_empty() && routes.ports.is_empty()),
+            None => state.networks.is_empty(),
+        };
+        if is_clean {
+            return;
+        }
+        self.udp = Some(routes.clone());
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || routes.delete_stale_flows()).await {
+            self.warn(&format!(
+                "cannot clean up conntrack, so UDP clients may stay on a removed replica: {error}"
+            ));
+        }
+    }
+
+    /// Reports Docker's rules when they were present since boot and are gone. An engine with `iptables: false` never
+    /// had any.
+    pub(super) async fn check_docker_rules(&mut self, state: &DesiredState) -> Option<ItemResult> {
+        let mut missing = false;
+        if self.has_networks && !state.networks.is_empty() {
+            let intact = self.iptables.docker_intact()
+                || matches!(self.nft.docker_firewall().await, Ok(DockerFirewall::Present(Backend::Nftables)));
+            let seen = self.docker_rules_marker.exists();
+            if intact
+                && !seen
+                && let Err(error) = std::fs::write(&self.docker_rules_marker, "")
+            {
+                tracing::warn!("cannot write {}: {error}", self.docker_rules_marker.display());
+            }
+            missing = seen && !intact;
+        }
+        self.selftest.docker_firewall_ok = !missing;
+        missing.then(|| {
+            failed(
+                Section::Firewall,
+                "docker_firewall_missing",
+                "Docker's firewall rules",
+                DOCKER_RULES_MISSING,
+            )
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Our accept rules in the iptables filter table. An accept in our own table cannot override a drop in another, and
+//! Docker (FORWARD) and ufw (FORWARD and INPUT) drop by default. Our table has filtered these packets already.
+
+use super::generation;
+use super::program::{NftError, Program};
+
+/// Both directions of a translated connection, spelled as `iptables -S` prints them.
+const FORWARDED: &[&str] = &[
+    "-o mst+ -m conntrack --ctstate DNAT -m comment --comment muster -j ACCEPT",
+    "-i mst+ -m conntrack --ctstate DNAT -m comment --comment muster -j ACCEPT",
+];
+/// DNS queries and connections to netd's proxy.
+const LOCAL: &[&str] = &["-i mst+ -m comment --comment muster -j ACCEPT"];
+/// The copy in DOCKER-USER stays ahead of Docker's drops when Docker restarts and reorders FORWARD. The copy in FORWARD
+/// covers packets that leave DOCKER-USER by an operator's RETURN, and engines without that chain.
+const CHAINS: [(&str, &[&str]); 3] = [("DOCKER-USER", FORWARDED), ("FORWARD", FORWARDED), ("INPUT", LOCAL)];
+
+/// Keeps the rules in place, in each iptables backend that is in use.
+#[derive(Debug, Default)]
+pub struct Iptables {
+    /// The nftables generation at which the rules were last found in place.
+    checked: Option<u32>,
+    docker_intact: bool,
+}
+
+impl Iptables {
+    /// Adds the rules that are missing or misplaced. Runs no process while the kernel's ruleset is unchanged.
+    ///
+    /// # Errors
+    /// When iptables is installed and fails.
+    pub async fn ensure(&mut self) -> Result<(), NftError> {
+        // Legacy rules do not advance the generation.
+        let generation = generation::now().ok().filter(|_| !has_legacy_filter());
+        if generation.is_some() && generation == self.checked {
+            return Ok(());
+        }
+        let mut intact = false;
+        for program in programs() {
+            let Some(filter) = list(program, "filter").await? else { continue };
+            restore(program, &edits(&filter, true)).await?;
+            if rules(&filter, "FORWARD").any(|rule| rule.contains("-j DOCKER")) {
+                let nat = list(program, "nat").await?.unwrap_or_default();
+                intact |= rules(&nat, "POSTROUTING").any(|rule| rule.contains("! -o mst"));
+            }
+        }
+        (self.checked, self.docker_intact) = (generation, intact);
+        Ok(())
+    }
+
+    /// Whether the last [`Iptables::ensure`] saw Docker's forwarding rules and its masquerading for our networks.
+    pub fn docker_intact(&self) -> bool {
+        self.docker_intact
+    }
+
+    /// Removes the rules, for a host that leaves.
+    ///
+    /// # Errors
+    /// When iptables is installed and fails.
+    pub async fn remove() -> Result<(), NftError> {
+        for program in programs() {
+            if let Some(filter) = list(program, "filter").await? {
+                restore(program, &edits(&filter, false)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the legacy backend is in use. Running `iptables-legacy` to find out would create its table.
+pub(super) fn has_legacy_filter() -> bool {
+    std::fs::read_to_string("/proc/thread-self/net/ip_tables_names")
+        .is_ok_and(|names| names.contains("filter"))
+}
+
+fn programs() -> &'static [&'static str] {
+    if has_legacy_filter() { &["iptables", "iptables-legacy"] } else { &["iptables"] }
+}
+
+/// The rules of a table; `None` when the program is not installed.
+async fn list(program: &str, table: &str) -> Result<Option<String>, NftError> {
+    match Program::new([program]).output(&["-w", "5", "-t", table, "-S"], "").await {
+        Err(NftError::Start { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        listed => listed.map(Some),
+    }
+}
+
+async fn restore(program: &str, edits: &[String]) -> Result<(), NftError> {
+    if !edits.is_empty() {
+        let batch = format!("*filter\n{}\nCOMMIT\n", edits.join("\n"));
+        Program::new([format!("{program}-restore")]).output(&["-w", "5", "--noflush"], &batch).await?;
+    }
+    Ok(())
+}
+
+fn rules<'a>(listing: &'a str, chain: &str) -> impl Iterator<Item = &'a str> {
+    let prefix = format!("-A {chain} ");
+    listing.lines().filter_map(move |line| line.strip_prefix(&prefix))
+}
+
+/// The commands that put our rules in place, or remove them. Forwarding rules come after the operator's rules in
+/// DOCKER-USER, so those restrict our published ports as they restrict Docker's.
+fn edits(listing: &str, wanted: bool) -> Vec<String> {
+    let mut edits = Vec::new();
+    for (chain, ours) in CHAINS {
+        let all: Vec<&str> = rules(listing, chain).collect();
+        let (present, others): (Vec<&str>, Vec<&str>) = all.iter().partition(|rule| ours.contains(rule));
+        let find = |rule: &str| others.iter().position(|other| *other == rule);
+        let position = match chain {
+            "DOCKER-USER" if !listing.lines().any(|line| line == "-N DOCKER-USER") => continue,
+            "DOCKER-USER" => find("-j RETURN").unwrap_or(others.len()),
+            "FORWARD" => find("-j DOCKER-USER").map_or(0, |jump| jump + 1),
+            _ => all.iter().position(|rule| ours.contains(rule)).unwrap_or(0),
+        };
+        if wanted && present == ours && all[position..].starts_with(ours) {
+            continue;
+        }
+        edits.extend(present.iter().map(|rule| format!("-D {chain} {rule}")));
+        if wanted {
+            edits.extend(ours.iter().zip(position + 1..).map(|(rule, at)| format!("-I {chain} {at} {rule}")));
+        }
+    }
+    edits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heads(listing: &str, wanted: bool) -> Vec<String> {
+        edits(listing, wanted).iter().map(|edit| edit.split(" mst+").next().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn rules_go_after_the_operators_and_before_dockers() {
+        let listing = "-N DOCKER-USER\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER-FORWARD\n\
+                       -A DOCKER-USER -s 192.0.2.0/24 -j DROP\n-A DOCKER-USER -j RETURN\n";
+        assert_eq!(
+            heads(listing, true),
+            [
+                "-I DOCKER-USER 2 -o",
+                "-I DOCKER-USER 3 -i",
+                "-I FORWARD 2 -o",
+                "-I FORWARD 3 -i",
+                "-I INPUT 1 -i"
+            ]
+        );
+    }
+
+    #[test]
+    fn rules_are_left_in_place_moved_when_displaced_and_removed_on_leave() {
+        let ours =
+            format!("-A FORWARD {}\n-A FORWARD {}\n-A INPUT {}\n", FORWARDED[0], FORWARDED[1], LOCAL[0]);
+        assert_eq!(heads(&ours, true), [""; 0]);
+        assert_eq!(heads(&ours, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
+        assert_eq!(
+            heads(&format!("-A FORWARD -j DOCKER-FORWARD\n{ours}"), true),
+            ["-D FORWARD -o", "-D FORWARD -i", "-I FORWARD 1 -o", "-I FORWARD 2 -i"]
+        );
+    }
+}
