@@ -78,6 +78,7 @@ impl Config {
                 members.insert(attachment.ip, all.clone());
             }
         }
+        let with_dns = state.replicas.iter().filter(|it| it.engine.host_config.contains_key("Dns"));
         let served = |route: &&Route| {
             protocol(route.kind).is_some() && route.listen_port.is_some_and(|port| port != 0)
         };
@@ -85,7 +86,7 @@ impl Config {
             range,
             networks: networks.collect(),
             members,
-            own_resolvers: BTreeSet::new(),
+            own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
         }

@@ -27,7 +27,7 @@ pub(super) fn config(
         .map(|one| mount(options, desired, one, host_access))
         .collect::<Result<Vec<_>, _>>()?;
     let security = &spec.security;
-    let names = Names::of(desired, networks);
+    let names = Names::of(desired, spec, networks);
     let network_mode =
         networks.first().map_or_else(|| "none".to_owned(), |(network, _)| network.name.clone());
     Ok(HostConfig {
@@ -78,15 +78,13 @@ struct Names {
 }
 
 impl Names {
-    fn of(desired: &DesiredState, networks: &Networks<'_>) -> Self {
+    fn of(desired: &DesiredState, spec: &ReplicaSpec, networks: &Networks<'_>) -> Self {
         let answered: Vec<_> = networks.iter().filter(|(network, _)| network.internal_dns).collect();
         let servers: Vec<String> = answered.iter().map(|(network, _)| network.gateway.to_string()).collect();
-        let mut search: Vec<String> = answered
-            .iter()
-            .map(|(network, _)| format!("{}.{}", network.project, desired.dns.domain))
-            .collect();
-        search.dedup();
-        if !search.is_empty() {
+        // Its own project, not that of a shared network: `db` means its own database first.
+        let mut search =
+            Vec::from_iter(answered.first().map(|_| format!("{}.{}", spec.project, desired.dns.domain)));
+        if !search.is_empty() && !spec.engine.host_config.contains_key("DnsSearch") {
             search.extend(crate::dns::host_search_domains());
         }
         Self {
