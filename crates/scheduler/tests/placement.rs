@@ -143,9 +143,16 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: Shared {
-            networks: vec![NetworkSpec { name: DEFAULT_NETWORK.to_owned(), internal: false }],
+            networks: vec![NetworkSpec {
+                name: DEFAULT_NETWORK.to_owned(),
+                internal: false,
+                ..NetworkSpec::default()
+            }],
             volumes: Vec::new(),
         },
+        host_access: false,
+        image_pins: Default::default(),
+        one_shot: false,
     };
     Release {
         id: ReleaseId::generate(1, [number; 10]),
@@ -220,8 +227,15 @@ fn with_volume(hosts: Vec<HostView>) -> Fleet {
     let id = fleet.release().id.clone();
     let spec = &mut fleet.world.releases.get_mut(&id).unwrap().spec;
     let source = MountSource::Volume { volume: "data".to_owned(), no_copy: false };
-    spec.container.mounts = vec![Mount { target: "/data".to_owned(), source, read_only: false }];
-    spec.shared.volumes = vec![VolumeSpec { name: "data".to_owned(), options: BTreeMap::new() }];
+    spec.container.mounts = vec![Mount {
+        target: "/data".to_owned(),
+        source,
+        read_only: false,
+        propagation: None,
+        subpath: None,
+    }];
+    spec.shared.volumes =
+        vec![VolumeSpec { name: "data".to_owned(), options: BTreeMap::new(), ..VolumeSpec::default() }];
     fleet
 }
 

@@ -141,7 +141,7 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
     for change in changes {
         match change {
             Change::Add { host_id, .. } | Change::RecordVolume { host_id, .. } => {
-                drop(hosts.insert(host_id.clone()))
+                hosts.insert(host_id.clone());
             }
             Change::Phase { replica_id, .. }
             | Change::Adopt { replica_id, .. }

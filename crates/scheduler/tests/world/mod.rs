@@ -51,16 +51,19 @@ pub(crate) fn spec(image: &str) -> Wish {
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: Shared { networks: vec![network(false)], volumes: Vec::new() },
+        host_access: false,
+        image_pins: Default::default(),
+        one_shot: false,
     })
 }
 
 fn network(internal: bool) -> NetworkSpec {
-    NetworkSpec { name: DEFAULT_NETWORK.to_owned(), internal }
+    NetworkSpec { name: DEFAULT_NETWORK.to_owned(), internal, ..NetworkSpec::default() }
 }
 
 fn mount(volume: &str) -> Mount {
     let source = MountSource::Volume { volume: volume.to_owned(), no_copy: false };
-    Mount { target: format!("/{volume}"), source, read_only: false }
+    Mount { target: format!("/{volume}"), source, read_only: false, propagation: None, subpath: None }
 }
 
 #[derive(Debug, Clone)]

@@ -12,13 +12,17 @@ use store::{Expected, NewDeployment, Store};
 use crate::world::{entry, open};
 
 fn back(internal: bool) -> NetworkSpec {
-    NetworkSpec { name: "back".to_owned(), internal }
+    NetworkSpec { name: "back".to_owned(), internal, ..NetworkSpec::default() }
 }
 
 /// A release as it was written once.
 fn old_release(service: &Service, number: u8) -> Release {
     let mut container = ContainerSpec::new(format!("web:{number}").parse().unwrap());
-    container.networks.push(Attachment { network: "back".to_owned(), aliases: Vec::new() });
+    container.networks.push(Attachment {
+        network: "back".to_owned(),
+        aliases: Vec::new(),
+        ipv4_address: None,
+    });
     Release {
         id: ReleaseId::generate(1, [number; 10]),
         service_id: service.id.clone(),
@@ -32,6 +36,9 @@ fn old_release(service: &Service, number: u8) -> Release {
             ports: Vec::new(),
             depends_on: Vec::new(),
             shared: Shared::default(),
+            host_access: false,
+            image_pins: Default::default(),
+            one_shot: false,
         },
         files: std::collections::BTreeMap::new(),
         container_hash: number.to_string(),

@@ -207,6 +207,8 @@ fn volumes_are_deleted_when_a_host_has_done_what_it_was_told_and_says_nothing_of
         state: VolumeState::Delete,
         delete_confirmation: None,
         owner_service_id: None,
+        origin: None,
+        uploads: Default::default(),
     };
     state.volumes = vec![volume("a"), Volume { state: VolumeState::Present, ..volume("b") }];
     let deleted = |applied: &StateApplied| {

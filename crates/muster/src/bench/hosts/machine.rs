@@ -81,6 +81,7 @@ fn facts(name: &str) -> Facts {
             cgroup_version: "2".to_owned(),
             live_restore: true,
             root_dir: "/var/lib/docker".to_owned(),
+            host_access: Some(false),
         }),
         virtualization: "kvm".to_owned(),
         ..Facts::default()
@@ -106,5 +107,8 @@ pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
         last_error: None,
         last_log_lines: Vec::new(),
         held_reason: None,
+        anonymous_volumes: Default::default(),
+        resolved_image: None,
+        warning: None,
     }
 }
