@@ -81,7 +81,8 @@ pub(super) fn read(
             }
         }
     }
-    let mut values = from_files(service.get("env_file"), &Fallback(context.env, &own), context, problems);
+    let mut values =
+        from_files(service.get("env_file"), Some(&Fallback(context.env, &own)), context, problems);
     for name in unset {
         values.remove(&name);
     }
@@ -100,7 +101,7 @@ pub(super) fn labels(
 ) -> BTreeMap<String, String> {
     let files = service.get("label_file");
     let at = files.clone().unwrap_or_else(|| service.clone());
-    let loaded = from_files(files, &BTreeMap::new(), context, problems);
+    let loaded = from_files(files, None, context, problems);
     let loaded = loaded.into_iter().map(|(name, value)| (name, Some(value), at.clone()));
     let mut labels = BTreeMap::new();
     for (name, value, item) in
@@ -120,10 +121,10 @@ pub(super) fn labels(
     labels
 }
 
-/// Reads the files of `env_file` or `label_file`, each once.
+/// Reads the files of `env_file` or `label_file`, each once. Label files have no `env`: they see earlier files instead.
 fn from_files(
     list: Option<At>,
-    env: &dyn Lookup,
+    env: Option<&dyn Lookup>,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
@@ -133,7 +134,8 @@ fn from_files(
             continue;
         };
         let Some(text) = contents(&file, &item, context, problems) else { continue };
-        if let Err(error) = dotenv::parse_into(&text, file.format, env, &mut values) {
+        let earlier = values.clone();
+        if let Err(error) = dotenv::parse_into(&text, file.format, env.unwrap_or(&earlier), &mut values) {
             problems.error(&item, format!("{}, {error}", shown(&file.path)));
         }
         if !spend(text.len().max(dotenv::size(&values)), &item, context, problems) {

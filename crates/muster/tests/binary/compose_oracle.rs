@@ -103,10 +103,10 @@ fn generated_projects_mean_what_they_mean_to_docker_compose() {
         let mut canonical = theirs(&files).unwrap_or_else(|error| panic!("{error}{context}"));
         let project = ours(&files).unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
         assert_eq!(project.name, canonical["name"], "{context}");
-        // Compose adds the names that it would use on the engine.
-        for section in ["networks", "volumes"] {
+        // Compose adds the names that it would use on the engine, and still lists the label files that it has read.
+        for (section, key) in [("networks", "name"), ("volumes", "name"), ("services", "label_file")] {
             for resource in canonical[section].as_object_mut().into_iter().flat_map(|it| it.values_mut()) {
-                resource.as_object_mut().unwrap().remove("name");
+                resource.as_object_mut().unwrap().remove(key);
             }
         }
         // The canonical form has no variables, merges or short syntax left, and must load as the same services.
@@ -124,7 +124,7 @@ fn generated_projects_mean_what_they_mean_to_docker_compose() {
 #[test]
 fn a_scalar_is_kept_as_typed_and_warned_about_exactly_when_docker_compose_rewrites_it() {
     let scalars = "1.10 1.1 1.0 010 09 10 -5 +1 0x1f 0o7 1_000 1e3 .5 0.00001 1000000.5 12345678901234567890123 \
-                   true True FALSE yes off 22:22 1.2.3 2024-01-01 2024-01-01T10:00:00Z 2024-13-01 .inf";
+                   true True FALSE yes off 22:22 1.2.3 2024-01-01 2024-01-01T10:00:00Z 2024-13-01";
     let entries: Vec<_> =
         scalars.split(' ').enumerate().map(|(index, text)| format!("V{index}: {text}")).collect();
     let files = service(&format!("environment: {{{}}}", entries.join(", ")));

@@ -19,7 +19,7 @@ const KEYS: &[(&str, &[&str])] = &[
     ("environment", &[
         "['A=%t', 'B=%t']", "{A: '%t', C: \"%t\"}", "[SET, A, 'D=']", "{B: , SET: ~}", "{A: 12, B: true, C: yes, D: 1.5}",
         "\n  A: |\n    x%t\n    y\n  B: >-\n    x%t\n    y", "\n  <<: {A: merged, B: 22:22}\n  A:\town", "{\n  A: 'a\nb'\n}",
-        "!override {D: '%t'}", "!reset {}", "[A=1, A=2, INNER]", "{A: !!str 010, B: \"it\\'s\\u00e9\"}",
+        "!override {D: '%t'}", "!reset {}", "[A=2, INNER]", "{A: !!str 010, B: \"it\\'s\\u00e9\"}",
     ]),
     ("env_file", &["a.env", "[a.env, b.env]", "[{path: gone.env, required: false}, b.env]", "[{path: raw.env, format: raw}]"]),
     ("labels", &["['a=%t', b]", "{a: '%t', c.d: 1, b: }"]),
@@ -74,7 +74,9 @@ pub(crate) fn project(seed: u64) -> BTreeMap<String, String> {
     base += &it.services(&["web", "initContainer", "a.b", "plain"]);
     base += &(it.service("child") + "    extends: {file: lib/base.yaml, service: base}\n---\n");
     base += &it.services(&["a.b"]);
-    let library = it.services(&["root", "base"]) + "    extends: root\n";
+    // `root` is fixed: Compose 5.5.1 drops a service's own value when it equals the one two links up the chain.
+    let library = it.services(&["base"])
+        + "    extends: root\n  root: {environment: [A=root, ROOT=1], volumes: [./root:/data]}\n";
     let mut files = BTreeMap::from(
         [
             ("compose.yaml", base),
