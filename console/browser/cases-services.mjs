@@ -78,13 +78,13 @@ export const serviceCases = [
 
   ['errors stand at their place and keep it from being deployed; a draft survives a reload', async (page, server) => {
     await signInTo(page, server, '/deploy?project=shop');
-    await write(page, 'services:\n  web:\n    image: nginx:1.30\n    privileged: true\n');
+    await write(page, 'services:\n  web:\n    image: nginx:1.30\n    restrat: always\n');
     await page.getByText('1 error. It cannot be deployed with errors.').waitFor();
-    await page.locator('.problem.error').getByText('would give the container the host').waitFor();
+    await page.locator('.problem.error').getByText('did you mean restart?').waitFor();
     await page.getByRole('button', { name: /^Deploy/ }).and(page.locator(':disabled')).waitFor();
     await page.getByRole('button', { name: /^error compose.yaml:4/ }).click();
     await page.reload();
-    await page.getByText('privileged').first().waitFor();
+    await page.getByText('restrat').first().waitFor();
     await write(page, 'services:\n  web:\n    image: nginx:1.29\n    env_file: ./web.env\n');
     await page.getByLabel(/web\.env.*not given/).setInputFiles({ name: 'web.env', mimeType: 'text/plain', buffer: Buffer.from('A=1\n') });
     await page.getByText('4 bytes').waitFor();

@@ -146,7 +146,7 @@ export const SCREENS = [
   }, { whole: true }],
   ['service-deploy-wrong', async (page) => {
     await open(page, '/deploy?project=shop');
-    await write(page, 'services:\n  web:\n    image: nginx:1.30\n    privileged: true\n');
+    await write(page, 'services:\n  web:\n    image: nginx:1.30\n    restrat: always\n');
     await page.getByText('1 error. It cannot be deployed with errors.').waitFor();
   }],
   ['service-deployments', async (page) => (await open(page, '/deployments'), await rows(page))],

@@ -20,7 +20,7 @@ export function readCompose({ files, variables = {}, env_files: envFiles = {}, s
   const placeOf = (name) => text.search(new RegExp(`^\\s*${name}:`, 'm'));
   const filled = filler(variables, (severity, whole, message) => say(severity, text.indexOf(whole), 'services', message));
   const services = Object.entries(root.services ?? {}).map(([name, one]) => {
-    if (one?.privileged) say('error', placeOf('privileged') + 4, `services.${name}.privileged`, 'would give the container the host; add what it needs under cap_add');
+    if (one?.restrat) say('error', placeOf('restrat') + 4, `services.${name}.restrat`, 'unknown key "restrat"; did you mean restart?');
     if (!one?.image) say('error', placeOf(name) + 2, `services.${name}`, 'a service without an image is not supported; build it elsewhere and write image:');
     for (const path of [one?.env_file ?? []].flat()) if (!(path in envFiles)) say('error', placeOf('env_file'), `services.${name}.env_file`, `the file ${JSON.stringify(path)} was not given`);
     const image = filled(String(one?.image ?? ''));

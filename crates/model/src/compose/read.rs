@@ -176,9 +176,9 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// The error for a text file that the caller does not have.
+/// The error for a text file that the caller does not have. The console matches its wording to ask for the file.
 pub(super) fn not_found(path: &str) -> String {
-    format!("file {} not found; check the path, and run `muster deploy` where the file exists", shown(path))
+    format!("the file {} was not given or does not exist; check the path", shown(path))
 }
 
 /// The non-empty documents of a file, and the tags in them.

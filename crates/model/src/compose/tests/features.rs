@@ -101,7 +101,7 @@ fn files_of_variables_come_before_the_services_own() {
     assert_eq!(read(long).unwrap(), map(&[("R", "'x'")]));
     assert_eq!(
         lines(&read("env_file: gone.env").unwrap_err()),
-        "compose.yaml:4:5: error: services.web.env_file: file \"gone.env\" not found; check the path, and run `muster deploy` where the file exists\n"
+        "compose.yaml:4:5: error: services.web.env_file: the file \"gone.env\" was not given or does not exist; check the path\n"
     );
     given.env_files = map(&[("bad.env", "A=1\n?\n")]);
     let problems = given.parse(&[&web("env_file: bad.env")]).unwrap_err();

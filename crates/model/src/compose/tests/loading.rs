@@ -76,7 +76,7 @@ fn problems_in_other_files_name_those_files() {
     for (file, start) in [
         ("a.yaml", "a.yaml:1:11: error: include[0]: include cycle"),
         ("b.yaml", "b.yaml:2:7: error: services.b.extends: extends cycle"),
-        ("c.yaml", "compose.yaml:1:11: error: include[0]: file \"c.yaml\" not found"),
+        ("c.yaml", "compose.yaml:1:11: error: include[0]: the file \"c.yaml\" was not given"),
     ] {
         let said = lines(&given.parse(&[&format!("include: [{file}]")]).unwrap_err());
         assert!(said.starts_with(start) && said.lines().count() == 1, "{said}");

@@ -209,7 +209,7 @@ fn a_broken_extends_is_reported_at_its_place() {
     let expected = [
         "compose.yaml:3:7: error: services.b.extends: extends cycle: a -> b -> a; remove one of the extends",
         "compose.yaml:4:7: error: services.c.extends: service \"gone\" not found in this file; check the name, or set extends.file",
-        "compose.yaml:5:17: error: services.d.extends.file: file \"other.yaml\" not found; check the path, and run `muster deploy` where the file exists",
+        "compose.yaml:5:17: error: services.d.extends.file: the file \"other.yaml\" was not given or does not exist; check the path",
         "compose.yaml:6:39: error: services.e.extends.deep: unknown key \"deep\"",
     ];
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
