@@ -181,7 +181,7 @@ impl Reader {
 
     /// Buffers the live stream until a read is due.
     async fn wait_for_lines(&mut self) {
-        let mut live = self.live.take().unwrap_or_else(|| self.open(true, &OVERLAP.to_string()));
+        let mut live = self.live.take().unwrap_or_else(|| self.open(true, "0"));
         let mut due = Instant::now() + POLL;
         while self.buffered.len() < BUFFER {
             let Ok(next) = timeout_at(due, live.next()).await else { break };
@@ -212,6 +212,8 @@ impl Reader {
                 match seeking.seek(&piece) {
                     Position::Delivered => continue,
                     Position::AfterGap if !whole => {
+                        // Docker 20.10 mixes up compressed files between concurrent reads, so this one ends first.
+                        while next_frame(&mut frames).await?.is_some() {}
                         whole = true;
                         continue 'read;
                     }

@@ -107,12 +107,11 @@ fn restart(restart: &desired::Restart) -> RestartPolicy {
 /// The `local` driver with our limits (R45): bounded, quick, and its files are nobody's business.
 fn log(logging: &desired::Logging) -> HostConfigLogConfig {
     let files = logging.max_files.max(1);
-    // The engine refuses to compress when there is no older file.
-    let compress = files > 1;
     let config = HashMap::from([
         ("max-size".to_owned(), logging.max_size_bytes.max(1).to_string()),
         ("max-file".to_owned(), files.to_string()),
-        ("compress".to_owned(), compress.to_string()),
+        // Docker 20.10 can skip a compressed file when a log is read while it rotates.
+        ("compress".to_owned(), "false".to_owned()),
     ]);
     HostConfigLogConfig { typ: Some("local".to_owned()), config: Some(config) }
 }
