@@ -10,6 +10,7 @@
 
 pub mod answer;
 pub mod kept;
+mod lockstep;
 pub mod offer;
 pub mod sequence;
 pub mod session;

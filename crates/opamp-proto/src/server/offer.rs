@@ -43,6 +43,12 @@ impl ConfigOffer {
     /// An offer of these files; its hash covers their names, types and content (CFG-21).
     pub fn new(config: wire::AgentConfigMap) -> Arc<Self> {
         let hash = hash::config_hash(&config);
+        Self::with_hash(config, hash)
+    }
+
+    /// An offer with a hash of the caller's choice, which must change whenever the files do. Use a keyed hash for files
+    /// that contain secrets: a plain one lets whoever sees it test guesses.
+    pub fn with_hash(config: wire::AgentConfigMap, hash: Bytes) -> Arc<Self> {
         let message = wire::AgentRemoteConfig { config: Some(config), config_hash: hash.clone() };
         Arc::new(Self { encoded: message.encode_to_vec().into(), hash })
     }

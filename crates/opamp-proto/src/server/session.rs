@@ -9,6 +9,7 @@ use prost::Message;
 
 use super::answer::Answer;
 use super::kept::Kept;
+use super::lockstep::Lockstep;
 use super::offer::{CarriedOffer, ConfigOffer, OfferState, Offering};
 use super::sequence::{Sequence, Step};
 use super::settings::{SessionSettings, Transport};
@@ -67,11 +68,14 @@ pub struct ServerSession {
     uid: InstanceUid,
     capabilities: AgentCapabilities,
     sequence: Sequence,
+    lockstep: Lockstep,
     knowledge: Knowledge,
     transport: Transport,
     /// Whether the agent has had our capabilities on this connection (SCAP-3).
     greeted: bool,
     answer_owed: bool,
+    /// The next answer goes to a second agent with this instance_uid.
+    duplicate_waits: bool,
     /// The agent took its leave: it is answered, and offered nothing more.
     leaving: bool,
     renamed_to: Option<InstanceUid>,
@@ -88,10 +92,12 @@ impl ServerSession {
             uid,
             capabilities: AgentCapabilities::from_bits(0),
             sequence: Sequence::new(),
+            lockstep: Lockstep::new(),
             knowledge: Knowledge::Missing { asked: None },
             transport,
             greeted: false,
             answer_owed: false,
+            duplicate_waits: false,
             leaving: false,
             renamed_to: None,
             config_hash: None,
@@ -118,9 +124,16 @@ impl ServerSession {
     /// Processes a message. An error leaves the session as it was.
     pub fn receive(&mut self, message: &RawAgentToServer<'_>) -> Result<Received, Refused> {
         let changed = self.changed_parts(message)?;
+        let step = self.step(message);
+        let description = message.part(Part::Description).filter(|_| changed.contains(Part::Description));
+        if self.transport == Transport::Http && self.lockstep.is_duplicate(step, description) {
+            // Nothing of the second agent is kept, and no offer goes to it. Its earlier reports may have been kept.
+            self.knowledge = Knowledge::Missing { asked: None };
+            self.duplicate_waits = true;
+            return Ok(Received { interleaved: true, ..Received::default() });
+        }
         self.answer_owed = true;
         self.leaving = message.agent_disconnect;
-        let step = self.step(message);
         let mut received = Received {
             changed,
             capabilities_changed: self.take_capabilities(message.capabilities),
@@ -267,6 +280,16 @@ impl ServerSession {
     /// What is to be sent now: an answer that is owed, or on a WebSocket an offer that is due. Ask again until
     /// there is nothing.
     pub fn poll_answer(&mut self, now: Moment, settings: &SessionSettings) -> Option<Answer> {
+        if std::mem::take(&mut self.duplicate_waits) {
+            let capabilities = settings.announced();
+            return Some(Answer {
+                uid: self.uid,
+                full_state: true,
+                capabilities,
+                renamed_to: None,
+                config: None,
+            });
+        }
         let config = self.due_config(now, settings);
         let pushable = self.transport == Transport::WebSocket && self.greeted && config.is_some();
         if !self.answer_owed && !pushable {

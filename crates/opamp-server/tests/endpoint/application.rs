@@ -135,7 +135,7 @@ pub(crate) fn uid(number: u8) -> InstanceUid {
     InstanceUid::try_from_slice(&[9; 15].into_iter().chain([number]).collect::<Vec<_>>()).unwrap()
 }
 
-fn attribute(key: &str, value: &str) -> wire::KeyValue {
+pub(crate) fn attribute(key: &str, value: &str) -> wire::KeyValue {
     let value = wire::any_value::Value::StringValue(value.into());
     wire::KeyValue { key: key.into(), value: Some(wire::AnyValue { value: Some(value) }) }
 }

@@ -8,7 +8,7 @@ use opamp_server::{Disconnect, Settings};
 use testkit::raw::Connection;
 use testkit::soon;
 
-use crate::application::{Heard, World, bare, full, uid};
+use crate::application::{Heard, World, attribute, bare, full, uid};
 
 #[tokio::test]
 async fn dup_5_a_second_agent_with_the_same_uid_is_given_another() {
@@ -74,6 +74,39 @@ async fn dup_4_two_pollers_with_one_uid_are_told_apart_by_their_counters() {
         }
     }
     assert!(renamed >= 1, "one of them was given another instance_uid");
+}
+
+/// Polls with each `(host, sequence_num)`, a heartbeat where the host is empty; returns the indexes that were renamed.
+async fn renamed(polls: &[(&str, u64)]) -> Vec<usize> {
+    let world = World::new().await;
+    let mut connection = Connection::to(world.address).await;
+    let mut renamed = Vec::new();
+    for (index, (host, sequence)) in polls.iter().enumerate() {
+        let mut message = if host.is_empty() { bare(1, *sequence) } else { full(1, *sequence) };
+        if let Some(description) = &mut message.agent_description {
+            description.non_identifying_attributes.push(attribute("host.name", host));
+        }
+        if let Some(new) = connection.exchange(&[], &message).await.message().agent_identification {
+            connection.exchange(&[], &AgentToServer { instance_uid: new.new_instance_uid, ..message }).await;
+            renamed.push(index);
+        }
+    }
+    assert_eq!(world.server.agents().len(), 1 + renamed.len());
+    renamed
+}
+
+#[tokio::test]
+async fn dup_4_two_pollers_with_equal_sequence_numbers_are_told_apart_by_their_hosts() {
+    assert_eq!(renamed(&[("a", 0), ("b", 0), ("a", 1)]).await, [1]);
+    let catching_up = [("a", 0), ("", 1), ("b", 0), ("", 1)];
+    let lockstep = [2, 2, 3, 3, 4, 4].map(|sequence| ("", sequence));
+    assert_eq!(renamed(&[&catching_up[..], &lockstep].concat()).await, [9]);
+}
+
+#[tokio::test]
+async fn dup_4_retransmissions_and_a_move_to_another_host_are_one_poller() {
+    assert!(renamed(&[0, 0, 1, 1, 2, 2, 3, 3].map(|sequence| ("a", sequence))).await.is_empty());
+    assert!(renamed(&[("a", 7), ("b", 0), ("b", 0), ("b", 0), ("b", 0), ("c", 1), ("", 2)]).await.is_empty());
 }
 
 #[tokio::test]
