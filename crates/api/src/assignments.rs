@@ -64,6 +64,41 @@ pub struct Assignment {
     pub updated_at: String,
 }
 
+/// Answer of `GET /assignments`, with all that the server reports on each assignment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = AssignmentPage)]
+pub struct AssignmentStatusPage {
+    /// The page's assignments, highest priority first.
+    pub items: Vec<AssignmentStatus>,
+    /// Where the next page begins; `null` on the last one.
+    pub next_cursor: Option<String>,
+    /// How many match on all pages.
+    pub total: u64,
+}
+
+/// An assignment with the health of its agents and the batch size in effect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AssignmentStatus {
+    /// The assignment.
+    #[serde(flatten)]
+    pub assignment: Assignment,
+    /// How many of the agents in `progress.applied` last reported that they are unhealthy.
+    #[serde(default)]
+    pub unhealthy: u64,
+    /// The batch size of the current or last rollout; `batch_percent` is the default for the next one.
+    #[serde(default)]
+    pub rollout_batch_percent: Option<u32>,
+}
+
+impl std::ops::Deref for AssignmentStatus {
+    type Target = Assignment;
+
+    fn deref(&self) -> &Assignment {
+        &self.assignment
+    }
+}
+
 /// Why a rollout waits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pause {

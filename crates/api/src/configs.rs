@@ -66,7 +66,7 @@ pub struct ConfigDetail {
 /// A file of a configuration, as it is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct File {
-    /// Its name; empty only when the configuration has no other file.
+    /// Its name; one file may have none.
     pub name: String,
     /// Its MIME type.
     pub content_type: String,

@@ -7,6 +7,7 @@ pub mod api_tokens;
 pub mod assignments;
 pub mod audit;
 pub mod client;
+pub mod config_secrets;
 pub mod configs;
 pub mod history;
 pub mod hosts;

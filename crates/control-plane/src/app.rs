@@ -90,7 +90,7 @@ impl App {
         let epoch = store.server_epoch();
         let (credentials, outgoing) = (Arc::new(credentials), Arc::new(Outgoing::default()));
         let hub = Arc::new(Hub::new(epoch.0));
-        let configs = Arc::new(Configs::load(store.clone(), hub.clone()).await?);
+        let configs = Arc::new(Configs::load(store.clone(), sealer.clone(), hub.clone()).await?);
         let (live, ranges) = (Arc::new(LiveHosts::default()), config.ranges);
         let services = Services::load(store.clone(), sealer.clone(), hub.clone(), live, ranges).await?;
         let endpoint = Endpoint {

@@ -3,6 +3,7 @@
 //! `rollouts` is the task that releases batches, pauses, and writes down what was decided; `change` is what
 //! operators do, `preview` what they ask before, `live` reaches the agents of an assignment. Files and texts are in
 //! the store, what the API says of them in `http::config_json`.
+//! `secrets` holds the values that offers are filled with, `rejections` the offers that agents could not apply.
 //!
 //! An operator's change is durable before it is in the plan, and in the plan before an agent hears of it.
 
@@ -14,7 +15,9 @@ mod live;
 mod placed;
 mod plan;
 mod preview;
+mod rejections;
 mod rollouts;
+mod secrets;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -27,6 +30,8 @@ use store::{Store, StoreError};
 use tokio::sync::Notify;
 
 use crate::events::Hub;
+use crate::secrets::Sealer;
+use rejections::Rejections;
 
 pub(crate) use change::{ChangeError, NewRollout};
 pub(crate) use failures::{FailureGroup, Failures};
@@ -40,6 +45,8 @@ struct News {
     place: Place,
     standing: Option<Standing>,
     healthy: Option<bool>,
+    /// Whether it was healthy when its desired configuration last changed.
+    was_healthy: bool,
     /// Where it stood when it could not apply something. Boxed, since few agents fail and each has news.
     fault: Option<Box<Place>>,
     /// Whether it reported an effective configuration that was not compared yet.
@@ -63,13 +70,15 @@ pub(crate) struct Configs {
     dampers: Mutex<HashMap<InstanceUid, Damper>>,
     /// Who failed lately.
     pub(crate) failures: Failures,
+    rejections: Rejections,
     wake: Notify,
 }
 
 impl Configs {
     /// Reads what operators want.
-    pub(crate) async fn load(store: Store, hub: Arc<Hub>) -> Result<Self, StoreError> {
-        let plan = Plan::load(&store).await?;
+    pub(crate) async fn load(store: Store, sealer: Sealer, hub: Arc<Hub>) -> Result<Self, StoreError> {
+        let plan = Plan::load(&store, sealer).await?;
+        let rejections = Rejections::load(&store).await?;
         Ok(Self {
             store,
             hub,
@@ -78,6 +87,7 @@ impl Configs {
             news: Mutex::default(),
             dampers: Mutex::default(),
             failures: Failures::default(),
+            rejections,
             wake: Notify::new(),
         })
     }

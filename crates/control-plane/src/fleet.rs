@@ -22,7 +22,7 @@ pub(crate) use messages::messages;
 
 use crate::configs::Configs;
 use crate::events::Hub;
-use crate::opamp::{Census, Endpoint, LiveAgent};
+use crate::opamp::{Census, Endpoint, LiveAgent, scrub};
 
 /// How long the end of a session may take to be written: the database may take no writes.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
@@ -54,7 +54,8 @@ impl Fleet {
         let page = self.store.list_agents(query).await?;
         let mut places = self.store.agent_places(page.items.iter().map(|row| row.uid).collect()).await?;
         let plan = self.configs.plan();
-        let summary = |row: model::AgentSummary| {
+        let summary = |mut row: model::AgentSummary| {
+            summary::mask(&mut row, &plan);
             let (live, stored) = (self.live(row.uid), places.remove(&row.uid));
             let config = config::of(&plan, row.uid, live.as_ref(), stored);
             AgentSummary { config, ..summary::summary(row, live.as_ref()) }
@@ -66,12 +67,27 @@ impl Fleet {
         })
     }
 
+    /// An agent's row. It may have been written before a value in it was stored as a secret.
+    pub(crate) async fn agent(&self, uid: InstanceUid) -> Result<Option<model::AgentDetail>, StoreError> {
+        let Some(mut row) = self.store.get_agent(uid).await? else { return Ok(None) };
+        let plan = self.configs.plan();
+        summary::mask(&mut row.summary, &plan);
+        for part in Part::ALL {
+            if let Some(scrubbed) =
+                row.parts.get(part).and_then(|raw| scrub::part(&plan.secrets.scrubber, part, raw))
+            {
+                row.parts.set(part, Some(scrubbed));
+            }
+        }
+        Ok(Some(row))
+    }
+
     /// One agent in full.
     pub(crate) async fn detail(
         &self,
         uid: InstanceUid,
     ) -> Result<Option<api::agents::AgentDetail>, StoreError> {
-        let Some(row) = self.store.get_agent(uid).await? else { return Ok(None) };
+        let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let effective = row.parts.get(Part::EffectiveConfig).cloned();
         let stored = self.store.agent_place(uid).await?;
         let (live, plan) = (self.live(uid), self.configs.plan());
@@ -94,7 +110,8 @@ impl Fleet {
         let Some((config, row, files)) = self.store.revision_by_id(id).await? else {
             return Ok((None, None));
         };
-        let compare = move || config::compare(config, row, files, effective);
+        let plan = self.configs.plan();
+        let compare = move || config::compare(&plan, config, row, files, effective);
         Ok(tokio::task::spawn_blocking(compare).await.unwrap_or_default())
     }
 

@@ -9,6 +9,7 @@ mod audit;
 mod caller;
 mod client_address;
 pub(crate) mod config_json;
+mod config_secrets;
 mod configs;
 mod console;
 mod context;

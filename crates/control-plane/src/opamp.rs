@@ -4,6 +4,7 @@
 mod credentials;
 mod endpoint;
 mod outgoing;
+pub(crate) mod scrub;
 mod state;
 mod watched;
 mod write_behind;

@@ -110,6 +110,8 @@ pub struct Assignment {
     pub target: Option<RevisionId>,
     /// How many percent of the agents a batch has, 1 to 100.
     pub batch_percent: u8,
+    /// The same for the current or last rollout, which may have been started with its own value.
+    pub rollout_percent: u8,
     /// How many agents a batch of the rollout has.
     pub batch_size: u64,
     /// How many batches were released.
@@ -164,6 +166,7 @@ pub(crate) mod tests {
             target: None,
             batch_percent: DEFAULT_BATCH_PERCENT,
             batch_size: 1,
+            rollout_percent: 10,
             batches: 0,
             pause: None,
             created_by: "admin".to_owned(),

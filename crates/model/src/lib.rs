@@ -3,7 +3,7 @@
 //! are `api`'s; both convert from these types.
 //!
 //! Reading order: [`attribute`], [`label`] and [`selector`], [`agent`] with [`state`], [`health`], [`remote_config`] and
-//! [`replacement`], [`redact`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
+//! [`replacement`], [`redact`], [`secret`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
 //! [`epoch`].
 
 pub mod agent;
@@ -21,6 +21,7 @@ pub mod name;
 pub mod redact;
 pub mod remote_config;
 pub mod replacement;
+pub mod secret;
 pub mod selector;
 pub mod service;
 pub mod state;

@@ -8,10 +8,13 @@
 
 use std::ops::Range;
 
+use crate::secret::leading_reference;
+
 mod anywhere;
 mod directives;
 mod flow;
 mod lines;
+mod message;
 pub mod names;
 #[cfg(test)]
 mod tests;
@@ -31,13 +34,13 @@ pub struct Redacted {
 
 /// Masks the secrets of a configuration in YAML, JSON, XML or a `key = value` form, and of any text beside them.
 pub fn redact(text: &str) -> Redacted {
-    marks(text).apply()
+    marks(text, false).apply()
 }
 
 /// Masks the secrets of a file. What its type does not call YAML or JSON is also read line by line, where the first
 /// word may be a key.
 pub fn redact_file(content_type: &str, text: &str) -> Redacted {
-    let mut marks = marks(text);
+    let mut marks = marks(text, false);
     let content_type = content_type.to_ascii_lowercase();
     if !content_type.is_empty() && !content_type.contains("yaml") && !content_type.contains("json") {
         directives::scan(text, &mut marks);
@@ -45,9 +48,29 @@ pub fn redact_file(content_type: &str, text: &str) -> Redacted {
     marks.apply()
 }
 
-fn marks(text: &str) -> Marks<'_> {
+/// Masks the secrets in free text such as an error message. Unlike [`redact`], it keeps the cause in
+/// `failed to refresh token: connection refused`.
+pub fn redact_message(text: &str) -> String {
+    let mut marks = marks(text, true);
+    message::scan(text, &mut marks);
+    marks.apply().text
+}
+
+/// Shortens `text` to at most `limit` bytes by dropping its middle: a wrapped error ends with its cause. Mask it first,
+/// because a secret that is cut in two is no longer recognised.
+pub fn abbreviate(text: &str, limit: usize) -> String {
+    const GAP: &str = " […] ";
+    if text.len() <= limit {
+        return text.to_owned();
+    }
+    let room = limit.saturating_sub(GAP.len());
+    let head = text.floor_char_boundary(room / 3);
+    [&text[..head], GAP, &text[text.ceil_char_boundary(text.len() - (room - head))..]].concat()
+}
+
+fn marks(text: &str, is_message: bool) -> Marks<'_> {
     let mut marks = Marks::new(text);
-    lines::scan(text, &mut marks);
+    lines::scan(text, is_message, &mut marks);
     xml::scan(text, &mut marks);
     anywhere::scan(text, &mut marks);
     marks
@@ -64,8 +87,15 @@ impl<'t> Marks<'t> {
         Self { text, places: Vec::new() }
     }
 
-    /// Marks a place, without the blanks around each of its lines.
+    /// Marks a place, without the blanks around each of its lines. A secret reference is not a secret and stays.
     fn add(&mut self, place: Range<usize>) {
+        let rest = &self.text[place.start..];
+        let value = ["Bearer ", "Basic "].iter().find_map(|scheme| rest.strip_prefix(scheme)).unwrap_or(rest);
+        if leading_reference(value)
+            .is_some_and(|(_, length)| place.len() <= rest.len() - value.len() + length)
+        {
+            return;
+        }
         let mut start = place.start;
         for line in self.text[place].split_inclusive('\n') {
             let from = start + (line.len() - line.trim_start().len());

@@ -121,7 +121,7 @@ pub(crate) enum Command {
     Ps(ServicesList),
     /// Show what replicas print
     Logs(LogsArgs),
-    /// Secrets of projects
+    /// Secrets of projects; for agent configurations, see muster configs secrets
     Secrets(SecretsArgs),
     /// Credentials that hosts pull images with
     Registries(RegistriesArgs),

@@ -8,6 +8,7 @@ mod archive;
 mod assign;
 mod assignments;
 mod audit;
+mod config_secrets;
 mod configs;
 mod consent;
 mod contexts;

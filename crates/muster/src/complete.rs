@@ -31,6 +31,7 @@ pub(crate) enum Noun {
     ApiToken,
     Assignment,
     Config,
+    ConfigSecret,
     Context,
     Deployment,
     EnrolmentToken,
@@ -147,6 +148,9 @@ async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, Clie
         Noun::Config => {
             let query = ConfigQuery { limit: Some(MOST), ..ConfigQuery::default() };
             named(client.configs(&query).await?.items, |it| (it.name, it.description))
+        }
+        Noun::ConfigSecret => {
+            named(client.config_secrets().await?.items, |it| (it.name, format!("version {}", it.version)))
         }
         Noun::Context => Vec::new(),
         Noun::Deployment => named(client.deployments(None, Some(MOST)).await?.items, |it| {

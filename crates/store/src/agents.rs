@@ -32,6 +32,7 @@ pub use figures::VersionCount;
 pub use forget::Forgotten;
 pub use labels::{LabelReport, LabelTarget};
 pub use placing::{AgentName, AssignmentCount};
+pub use precedence::MatchCounts;
 pub use preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use row::AgentBinding;

@@ -47,7 +47,8 @@ pub struct Override {
 
 const COLUMNS: &str =
     "id, config_id, selector, priority, state, settled_revision, target_revision, batch_percent,
-    batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version";
+    batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version,
+    coalesce(rollout_percent, batch_percent)";
 
 impl Store {
     /// All assignments, the oldest first.
@@ -115,8 +116,8 @@ impl Store {
             let sql = format!(
                 "INSERT INTO assignment (config_id, selector, priority, state, settled_revision, target_revision,
                      batch_percent, batch_size, batches, pause_kind, pause_agent, pause_text, created_by,
-                     created_at, updated_at, version)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1)
+                     created_at, updated_at, version, rollout_percent)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12)
                  RETURNING {COLUMNS}"
             );
             let values = rusqlite::params![
@@ -131,6 +132,7 @@ impl Store {
                 new.batches,
                 new.created_by,
                 new.created_at.0,
+                new.rollout_percent,
             ];
             let made = db.conn.query_row(&sql, values, |row| Ok(assignment(row))).map_err(gone)??;
             audit::record(db, &entry.about(format!("assignment/{}", made.id)))?;
@@ -228,7 +230,7 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
     let sql = format!(
         "UPDATE assignment SET selector = ?3, priority = ?4, state = ?5, settled_revision = ?6,
              target_revision = ?7, batch_percent = ?8, batch_size = ?9, batches = ?10, pause_kind = ?11,
-             pause_agent = ?12, pause_text = ?13, updated_at = ?14, version = version + 1
+             pause_agent = ?12, pause_text = ?13, updated_at = ?14, rollout_percent = ?15, version = version + 1
          WHERE id = ?1 AND version = ?2 RETURNING {COLUMNS}"
     );
     let pause = to.pause.as_ref();
@@ -247,6 +249,7 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
         pause.and_then(|fault| fault.agent).map(|uid| uid.as_bytes().to_vec()),
         pause.map(|fault| fault.text.as_str()),
         to.updated_at.0,
+        to.rollout_percent,
     ];
     let mut statement = conn.prepare_cached(&sql)?;
     statement.query_row(values, |row| Ok(assignment(row))).optional().map_err(gone)?.transpose()
@@ -274,6 +277,7 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
         settled: row.get::<_, Option<i64>>(5)?.map(RevisionId),
         target: row.get::<_, Option<i64>>(6)?.map(RevisionId),
         batch_percent: row.get(7)?,
+        rollout_percent: row.get(17)?,
         batch_size: unsigned(row.get(8)?),
         batches: row.get(9)?,
         pause: pause(row)?,

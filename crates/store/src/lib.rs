@@ -14,6 +14,7 @@ pub mod api_tokens;
 pub mod assignments;
 pub mod audit;
 mod backup;
+mod config_secrets;
 pub mod configs;
 mod copy;
 pub mod credentials;
@@ -24,6 +25,7 @@ mod migrate;
 pub mod options;
 mod queue;
 mod reader;
+mod rejections;
 pub mod secrets;
 pub mod sessions;
 mod store;
@@ -35,13 +37,15 @@ mod writer;
 pub use accounts::{NewUser, UserChange};
 pub use agents::{
     AgentBinding, AgentCounts, AgentName, AgentPage, AgentQuery, AgentSort, AgentWrite, AssignmentCount,
-    Cursor, EnrolOutcome, Enrolment, Forgotten, HealthFilter, LabelReport, LabelTarget, Mark, Preview,
-    PreviewAgent, PreviewOutcome, PreviewQuery, Replaced, SessionStart, SortKey, VersionCount, WriteReport,
+    Cursor, EnrolOutcome, Enrolment, Forgotten, HealthFilter, LabelReport, LabelTarget, Mark, MatchCounts,
+    Preview, PreviewAgent, PreviewOutcome, PreviewQuery, Replaced, SessionStart, SortKey, VersionCount,
+    WriteReport,
 };
 pub use answers::{Claim, KeyedRequest};
 pub use api_tokens::{ApiAccess, NewApiToken};
 pub use assignments::{AssignmentChange, Override};
 pub use audit::{Actor, ActorKind, AuditEntry, AuditOrder, AuditQuery, AuditRecord};
+pub use config_secrets::ConfigSecret;
 pub use configs::{
     Added, Changed, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionRow, Seen, StoredFile,
 };
@@ -58,6 +62,7 @@ pub use hosting::links::{HostLink, HostSession};
 pub use hosting::loads::{HostLoad, HostPorts, HostRows};
 pub use hosting::steps::{ProjectWrite, Reported};
 pub use options::{OpenOptions, Purpose};
+pub use rejections::Rejection;
 pub use secrets::SealedSecret;
 pub use sessions::{FIRST_LOGIN, NewSession};
 pub use store::Store;

@@ -4,8 +4,9 @@ use reqwest::Method;
 
 use super::{Answer, Client, ClientError, path_part, with_query};
 use crate::assignments::{
-    AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentPatch, AssignmentQuery, NewAssignment,
-    NewOverride, Override, Preview, PreviewRequest, Reason, SetRevision,
+    AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentPatch, AssignmentQuery,
+    AssignmentStatus, AssignmentStatusPage, NewAssignment, NewOverride, Override, Preview, PreviewRequest,
+    Reason, SetRevision,
 };
 
 fn path(id: &str) -> String {
@@ -15,6 +16,24 @@ fn path(id: &str) -> String {
 impl Client {
     /// `GET /assignments`.
     pub async fn assignments(&self, query: &AssignmentQuery) -> Result<AssignmentPage, ClientError> {
+        let AssignmentStatusPage { items, next_cursor, total } = self.assignment_statuses(query).await?;
+        Ok(AssignmentPage {
+            items: items.into_iter().map(|status| status.assignment).collect(),
+            next_cursor,
+            total,
+        })
+    }
+
+    /// `GET /assignments/{id}`, with agent health and the batch size in effect.
+    pub async fn assignment_status(&self, id: &str) -> Result<AssignmentStatus, ClientError> {
+        self.get(&path(id)).await
+    }
+
+    /// `GET /assignments`, with agent health and the batch size in effect.
+    pub async fn assignment_statuses(
+        &self,
+        query: &AssignmentQuery,
+    ) -> Result<AssignmentStatusPage, ClientError> {
         let AssignmentQuery { config, state, limit, cursor } = query.clone();
         let limit = limit.map(|limit| limit.to_string());
         let parameters = [("config", config), ("state", state), ("limit", limit), ("cursor", cursor)];

@@ -3,10 +3,12 @@
 use reqwest::Method;
 
 use super::{Answer, Client, ClientError, path_part, with_query};
+use crate::config_secrets::{ConfigSecret, ConfigSecretList};
 use crate::configs::{
     Check, CheckRequest, ConfigDetail, ConfigImport, ConfigPage, ConfigPatch, ConfigQuery, Diff, DiffQuery,
     DraftDiff, NewConfig, NewRevision, Revision, RevisionList,
 };
+use crate::services::SetSecret;
 
 fn path(name: &str) -> String {
     format!("/configs/{}", path_part(name))
@@ -75,6 +77,25 @@ impl Client {
     /// `POST /configs/diff`.
     pub async fn diff_drafts(&self, drafts: &DraftDiff) -> Result<Diff, ClientError> {
         self.send(Method::POST, "/configs/diff", Some(drafts)).await
+    }
+
+    /// `GET /config-secrets`.
+    pub async fn config_secrets(&self) -> Result<ConfigSecretList, ClientError> {
+        self.get("/config-secrets").await
+    }
+
+    /// `PUT /config-secrets/{name}`.
+    pub async fn set_config_secret(
+        &self,
+        name: &str,
+        secret: &SetSecret,
+    ) -> Result<ConfigSecret, ClientError> {
+        self.send(Method::PUT, &format!("/config-secrets/{}", path_part(name)), Some(secret)).await
+    }
+
+    /// `DELETE /config-secrets/{name}`.
+    pub async fn remove_config_secret(&self, name: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/config-secrets/{}", path_part(name))).await
     }
 
     /// `POST /configs/import`.

@@ -2,7 +2,9 @@
 //! the agents.
 
 use model::assignment::{Fault, FaultKind, rollout::batch_size};
-use model::{Assignment, AssignmentId, AssignmentState, ConfigId, LabelChange, Labels, RevisionId, Selector};
+use model::{
+    Assignment, AssignmentId, AssignmentState, ConfigId, Grant, LabelChange, Labels, RevisionId, Selector,
+};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde_json::{Value, json};
@@ -11,6 +13,7 @@ use store::{AssignmentChange, AuditEntry, Expected, LabelReport, LabelTarget, Ov
 use super::{Configs, Plan};
 use crate::clock;
 use crate::opamp::Endpoint;
+use crate::secrets::SealError;
 
 /// Why an operator's change was not made.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +30,12 @@ pub(crate) enum ChangeError {
     /// The assignment is in a state in which this makes no sense.
     #[error("{0}")]
     State(&'static str),
+    /// A secret is missing, unusable or still in use.
+    #[error("{0}")]
+    Secret(String),
+    /// A secret cannot be sealed.
+    #[error(transparent)]
+    Seal(#[from] SealError),
 }
 
 /// What is to be rolled out.
@@ -50,6 +59,7 @@ impl Configs {
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
+        self.require_secrets(&plan, new.revision).await?;
         let eligible = self.eligible(&plan, None, &new.selector, new.priority, new.revision).await?;
         let now = clock::now();
         let made = self
@@ -64,6 +74,7 @@ impl Configs {
                     settled: all_at_once(new.batch_percent).then_some(new.revision),
                     target: Some(new.revision),
                     batch_percent: new.batch_percent,
+                    rollout_percent: new.batch_percent,
                     batch_size: batch_size(eligible, new.batch_percent),
                     batches: 0,
                     pause: None,
@@ -81,7 +92,8 @@ impl Configs {
         Ok(made)
     }
 
-    /// Brings an assignment to another revision, an older one too.
+    /// Brings an assignment to another revision, an older one too. Agents that rejected this revision and rolled
+    /// themselves back are offered it again.
     pub(crate) async fn set_revision(
         &self,
         server: &Server<Endpoint>,
@@ -97,6 +109,7 @@ impl Configs {
         if from.state == AssignmentState::Clearing {
             return Err(ChangeError::State("the assignment is being cleared; make a new one instead"));
         }
+        self.require_secrets(&plan, revision).await?;
         let percent = batch_percent.unwrap_or(from.batch_percent);
         let eligible = self.eligible(&plan, Some(id), &from.selector, from.priority, revision).await?;
         let at_once = all_at_once(percent);
@@ -104,13 +117,23 @@ impl Configs {
             state: AssignmentState::Rolling,
             settled: if at_once { Some(revision) } else { from.settled },
             target: Some(revision),
+            rollout_percent: percent,
             batch_size: batch_size(eligible, percent),
             batches: 0,
             pause: None,
             updated_at: clock::now(),
             ..from.clone()
         };
-        self.change(server, &plan, AssignmentChange { settle: at_once, ..AssignmentChange::of(to) }, by).await
+        let retried = plan.revision(revision).map(|known| self.rejections.agents(id, known.offer.hash()));
+        let retried = retried.unwrap_or_default();
+        // Their time to answer starts again, and a second failure counts.
+        let renew = |uid: &InstanceUid| {
+            let grant = plan.grant(id, *uid).filter(|grant| grant.revision == revision && !at_once)?;
+            Some((*uid, Grant { at: to.updated_at, forgiven: false, ..*grant }))
+        };
+        let grant = retried.iter().filter_map(renew).collect();
+        let change = AssignmentChange { settle: at_once, grant, ..AssignmentChange::of(to) };
+        self.change_and_retry(server, &plan, change, &retried, by).await
     }
 
     /// Changes to whom an assignment applies, or how it goes on.
@@ -129,7 +152,7 @@ impl Configs {
         if to.state == AssignmentState::Rolling || to.state == AssignmentState::Paused {
             let target = to.target.unwrap_or(RevisionId(0));
             let eligible = self.eligible(&plan, Some(id), &to.selector, to.priority, target).await?;
-            to.batch_size = batch_size(eligible, to.batch_percent);
+            to.batch_size = batch_size(eligible, to.rollout_percent);
         }
         to.updated_at = clock::now();
         self.change(server, &plan, AssignmentChange::of(to), by).await
@@ -249,7 +272,12 @@ impl Configs {
     ) -> Result<bool, ChangeError> {
         let _changing = self.changing.lock().await;
         let was_pinned = match &to {
-            Some(to) => self.store.set_override(to.clone(), by).await.map(|()| true)?,
+            Some(to) => {
+                self.require_secrets(&self.plan(), to.revision).await?;
+                self.store.set_override(to.clone(), by).await?;
+                self.rejections.set(uid, None);
+                true
+            }
             None => self.store.remove_override(uid, by).await?,
         };
         let mut next = Plan::clone(&self.plan());
@@ -280,9 +308,10 @@ impl Configs {
         Ok(report)
     }
 
-    /// Agents were forgotten, and their labels with them.
+    /// Agents were forgotten, and their labels and rejections with them.
     pub(crate) async fn forget_labels(&self, uids: &[InstanceUid]) {
         let _changing = self.changing.lock().await;
+        uids.iter().for_each(|uid| self.rejections.set(*uid, None));
         if self.plan().has_labels(uids) {
             let mut next = Plan::clone(&self.plan());
             next.label(uids.iter().map(|uid| (*uid, Labels::new())));
@@ -298,6 +327,18 @@ impl Configs {
         change: AssignmentChange,
         by: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
+        self.change_and_retry(server, plan, change, &[], by).await
+    }
+
+    /// The same, and clears the rejections of `retried` before the rollout can see them and pause again.
+    async fn change_and_retry(
+        &self,
+        server: &Server<Endpoint>,
+        plan: &Plan,
+        change: AssignmentChange,
+        retried: &[InstanceUid],
+        by: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
         let mut next = Plan::clone(plan);
         next.put(change.assignment.clone());
         next.learn(&self.store).await?;
@@ -305,6 +346,11 @@ impl Configs {
         let entry = by.with(before, Some(told(&next, &change.assignment)));
         let changed =
             self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Meanwhile)?;
+        for uid in retried {
+            self.rejections.set(*uid, None);
+            self.news().entry(*uid).and_modify(|news| news.fault = None);
+        }
+        self.decide_some(server, retried);
         next.apply(&change, changed.clone());
         let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
         let reach = match before == Some((&changed.selector, changed.priority)) {
@@ -350,6 +396,7 @@ pub(super) fn told(plan: &Plan, assignment: &Assignment) -> Value {
         "revision": number(assignment.goal()),
         "settled_revision": number(assignment.settled),
         "batch_percent": assignment.batch_percent,
+        "rollout_batch_percent": assignment.rollout_percent,
         "pause": assignment.pause.as_ref().map(|fault| json!({
             "kind": fault.kind.as_str(),
             "agent": fault.agent.map(|uid| uid.to_string()),

@@ -48,12 +48,12 @@ impl Configs {
         }
         let attributes = agent.read(|session| {
             if is_new {
-                placed.recall(session);
+                placed.recall(session, &plan.secrets.scrubber);
             }
             placed.attributes(session)
         });
         if let Some(status) = report.and_then(|report| report.raw(Part::RemoteConfigStatus)) {
-            placed.say(status);
+            placed.say(status, &plan.secrets.scrubber);
         }
         let winner = plan.winner(agent.instance_uid(), &attributes);
         let desired = plan.desired(agent.instance_uid(), winner);
@@ -61,10 +61,9 @@ impl Configs {
         placed.is_damped = by_itself && !self.may_change(agent.instance_uid());
         if !placed.is_damped {
             placed.winner = winner;
-            placed.drifted &= desired == placed.desired;
-            placed.desired = desired;
+            set_desired(agent, &mut placed, desired);
         }
-        self.offer(agent, &plan, placed.desired);
+        self.offer(agent, &plan, &mut placed);
         placed.reports_anew |= report.is_some_and(|report| runs_offer(agent, report));
         placed.reports_anew |= ran_it_before(agent, &mut placed);
         self.settle(agent, &plan, &mut placed);
@@ -81,9 +80,8 @@ impl Configs {
         if desired == placed.desired {
             return;
         }
-        placed.desired = desired;
-        placed.drifted = false;
-        self.offer(agent, &plan, desired);
+        set_desired(agent, placed, desired);
+        self.offer(agent, &plan, placed);
         placed.reports_anew |= ran_it_before(agent, placed);
         self.settle(agent, &plan, placed);
     }
@@ -92,12 +90,13 @@ impl Configs {
     fn hear(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
         let mut slot = agent.data().placed();
         let Some(placed) = slot.as_mut() else { return };
+        let plan = self.plan();
         if let Some(status) = report.raw(Part::RemoteConfigStatus) {
-            placed.say(status);
+            placed.say(status, &plan.secrets.scrubber);
+            self.offer(agent, &plan, placed);
         }
         placed.reports_anew |= runs_offer(agent, report);
         placed.reports_anew |= ran_it_before(agent, placed);
-        let plan = self.plan();
         let place = agent.read(|session| placed.judge(&plan, session));
         // A rollout may wait for it, even if its state is the same: health counts too. And it may be to be compared.
         let is_awaited = placed.desired.assignment().is_some() || placed.reports_anew;
@@ -121,6 +120,7 @@ impl Configs {
             place: placed.place.clone(),
             standing: agent.read(|session| placed.standing(plan, session)),
             healthy: agent.data().health(),
+            was_healthy: placed.was_healthy,
             fault: None,
             reports_anew: placed.reports_anew,
         };
@@ -128,8 +128,15 @@ impl Configs {
     }
 
     /// Tells the session, if that changes anything: a connection is not woken for nothing (S12).
-    fn offer(&self, agent: &Arc<LiveAgent>, plan: &Plan, desired: Desired) {
-        let offer = plan.offer(desired);
+    fn offer(&self, agent: &Arc<LiveAgent>, plan: &Plan, placed: &mut Placed) {
+        let (uid, offer) = (agent.instance_uid(), plan.offer(placed.desired));
+        let known = self.rejections.get(uid);
+        let rejection = placed.update_rejection(known.clone(), offer.map(|offer| &offer.hash()[..]));
+        // Until a reconnected agent has described itself, what it is to run is provisional.
+        if rejection != known && agent.read(|session| session.part(Part::Description).is_some()) {
+            self.rejections.set(uid, rejection);
+        }
+        let offer = offer.filter(|_| placed.rolled_back.is_none());
         let hash = offer.map(|offer| offer.hash().clone());
         let is_told = agent.read(|session| session.offered().map(|(offer, _)| offer.hash()) == hash.as_ref());
         if !is_told {
@@ -163,6 +170,14 @@ impl Configs {
         let plan = self.plan();
         let standing = agent.read(|session| placed.standing(&plan, session))?;
         Some((standing, agent.data().health()))
+    }
+}
+
+fn set_desired(agent: &LiveAgent, placed: &mut Placed, desired: Desired) {
+    if placed.desired != desired {
+        placed.desired = desired;
+        placed.drifted = false;
+        placed.was_healthy = agent.data().health() != Some(false);
     }
 }
 

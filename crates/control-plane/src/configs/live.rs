@@ -74,16 +74,16 @@ impl Configs {
 }
 
 /// What a rollout to all at once gave to an agent that was met on its way.
-pub(super) fn met(revision: RevisionId, healthy: Option<bool>) -> Grant {
-    Grant { revision, batch: 1, was_healthy: healthy != Some(false), forgiven: false, at: clock::now() }
+pub(super) fn met(revision: RevisionId, was_healthy: bool) -> Grant {
+    Grant { revision, batch: 1, was_healthy, forgiven: false, at: clock::now() }
 }
 
 /// What a rollout to all at once gave to an agent; `None` when it is not one of its agents.
 pub(super) fn at_once(agent: &LiveAgent, assignment: &Assignment, target: RevisionId) -> Option<Grant> {
-    let placed = agent.data().placed().as_ref().map(|placed| placed.desired)?;
+    let (placed, was_healthy) =
+        agent.data().placed().as_ref().map(|placed| (placed.desired, placed.was_healthy))?;
     let is_its = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
     let takes = agent.read(|session| session.capabilities().has(Bit::AcceptsRemoteConfig));
-    let was_healthy = agent.data().health() != Some(false);
     let at = assignment.updated_at;
     (is_its && takes).then_some(Grant { revision: target, batch: 1, was_healthy, forgiven: false, at })
 }

@@ -4,11 +4,13 @@
 use model::assignment::standing::{config_state, standing};
 use model::assignment::{Desired, Held, Standing};
 use model::name::is_unseen;
-use model::redact::redact;
+use model::redact::{abbreviate, redact_message};
+use model::secret::Scrubber;
 use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RemoteConfigStatus, RevisionId};
 use opamp_proto::Part;
 use opamp_proto::server::{OfferState, ServerSession};
 use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as WireStatus};
+use store::Rejection;
 
 use super::plan::Plan;
 
@@ -37,6 +39,10 @@ pub(crate) struct Placed {
     status: RemoteConfigStatus,
     hash: Option<Box<[u8]>>,
     error: String,
+    /// Its failure with what it is to run, if it has since reported another configuration.
+    pub(super) rolled_back: Option<Box<Rejection>>,
+    /// Whether it was healthy when `desired` last changed.
+    pub(super) was_healthy: bool,
     /// Its attributes, where the session keeps only their hash.
     attributes: Option<Box<Attributes>>,
 }
@@ -55,6 +61,8 @@ impl Placed {
             status: RemoteConfigStatus::Unset,
             hash: None,
             error: String::new(),
+            rolled_back: None,
+            was_healthy: true,
             attributes: None,
         }
     }
@@ -90,21 +98,43 @@ impl Placed {
     }
 
     /// Notes a status as it came.
-    pub(super) fn say(&mut self, status: &[u8]) {
-        let WireStatus { last_remote_config_hash, status, mut error_message } =
+    pub(super) fn say(&mut self, status: &[u8], scrubber: &Scrubber) {
+        let WireStatus { last_remote_config_hash, status, error_message } =
             WireStatus::decode(status).unwrap_or_default();
         if self.hash.as_deref() != Some(&last_remote_config_hash[..]) {
             self.hash = Some(last_remote_config_hash[..].into());
         }
-        error_message.truncate(error_message.floor_char_boundary(MAX_REASON));
         self.status = RemoteConfigStatus::from_wire(status);
-        self.error = fit_for_people(&error_message);
+        self.error = fit_for_people(&scrubber.text(&error_message));
+    }
+
+    /// The rejection to remember after its latest status, given the one remembered so far and the hash on offer.
+    pub(super) fn update_rejection(
+        &mut self,
+        known: Option<Rejection>,
+        offered: Option<&[u8]>,
+    ) -> Option<Rejection> {
+        self.rolled_back = None;
+        let (assignment, hash) = (self.desired.assignment(), offered?);
+        let known = known.filter(|known| known.assignment == assignment && known.hash == hash);
+        match (self.hash.as_deref() == Some(hash), self.status) {
+            (true, RemoteConfigStatus::Failed) => {
+                Some(Rejection { assignment, hash: hash.to_vec(), error: self.error.clone() })
+            }
+            (true, RemoteConfigStatus::Applied) => None,
+            // An agent without any status has lost its state, and needs a configuration.
+            (true, _) | (false, RemoteConfigStatus::Unset) => known,
+            (false, _) => {
+                self.rolled_back = known.clone().map(Box::new);
+                known
+            }
+        }
     }
 
     /// Notes what the session knows of the status, when nothing was kept before.
-    pub(super) fn recall(&mut self, session: &ServerSession) {
+    pub(super) fn recall(&mut self, session: &ServerSession, scrubber: &Scrubber) {
         match session.part(Part::RemoteConfigStatus).map(|kept| kept.whole()) {
-            Some(Some(status)) => self.say(status),
+            Some(Some(status)) => self.say(status, scrubber),
             Some(None) => {
                 self.hash = session.config_hash().map(Into::into);
                 self.status = match session.config_failed() {
@@ -122,10 +152,14 @@ impl Placed {
     }
 
     fn held(&self, session: &ServerSession) -> Held<'_> {
+        let (hash, status) = match &self.rolled_back {
+            Some(rejection) => (Some(&rejection.hash[..]), RemoteConfigStatus::Failed),
+            None => (self.hash.as_deref(), self.status),
+        };
         Held {
             capabilities: session.capabilities(),
-            hash: self.hash.as_deref(),
-            status: self.status,
+            hash,
+            status,
             given_up: matches!(session.offered(), Some((_, OfferState::GivenUp))),
             drifted: self.drifted,
         }
@@ -146,9 +180,10 @@ impl Placed {
 
     fn reason(&self, plan: &Plan, state: ConfigState, given_up: bool) -> String {
         let is_aborted = |id| plan.assignment(id).is_some_and(|one| one.state == AssignmentState::Aborted);
+        let error = self.rolled_back.as_ref().map_or(&self.error, |rejection| &rejection.error);
         match (state, self.desired) {
-            (ConfigState::Failed, _) if self.error.is_empty() => "the agent gives no reason".to_owned(),
-            (ConfigState::Failed, _) => self.error.clone(),
+            (ConfigState::Failed, _) if error.is_empty() => "the agent gives no reason".to_owned(),
+            (ConfigState::Failed, _) => error.clone(),
             (ConfigState::Drifted, _) => "its effective configuration says otherwise".to_owned(),
             (ConfigState::Offered, _) if given_up => "no answer to any of six offers".to_owned(),
             (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
@@ -168,7 +203,7 @@ impl Placed {
 /// An agent's text as it may stand in a log, a list and the audit trail: on one line, without characters that nobody
 /// sees, secrets masked.
 fn fit_for_people(text: &str) -> String {
-    let masked = redact(text).text;
+    let masked = abbreviate(&redact_message(text), MAX_REASON);
     masked.chars().map(|c| if c.is_control() || is_unseen(c) { ' ' } else { c }).collect()
 }
 
@@ -197,7 +232,7 @@ mod tests {
     fn a_status_is_never_read_with_the_hash_of_another() {
         let uid = InstanceUid::try_from_slice(&[7; 16]).unwrap();
         let (mut placed, mut session) = (Placed::new(), ServerSession::new(uid, Transport::WebSocket));
-        placed.say(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec());
+        placed.say(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec(), &Scrubber::new([]));
         let report = AgentToServer {
             instance_uid: uid.to_bytes(),
             remote_config_status: Some(status(b"new", RemoteConfigStatuses::Applied)),
@@ -207,7 +242,7 @@ mod tests {
         assert_eq!(session.config_hash(), Some(&b"new"[..]));
         let held = placed.held(&session);
         assert_eq!((held.hash, held.status), (Some(&b"old"[..]), RemoteConfigStatus::Failed));
-        placed.say(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec());
+        placed.say(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec(), &Scrubber::new([]));
         let held = placed.held(&session);
         assert_eq!((held.hash, held.status), (Some(&b"new"[..]), RemoteConfigStatus::Applied));
     }

@@ -13,6 +13,9 @@ use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 use store::{AssignmentChange, Override, Store, StoreError, StoredFile};
 
+use super::secrets::Secrets;
+use crate::secrets::Sealer;
+
 /// A revision that somebody is to run.
 #[derive(Debug)]
 pub(crate) struct Known {
@@ -39,11 +42,12 @@ pub(crate) struct Plan {
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
     revisions: HashMap<RevisionId, Arc<Known>>,
     empty: Arc<ConfigOffer>,
+    pub(crate) secrets: Arc<Secrets>,
 }
 
 impl Plan {
     /// Reads it all.
-    pub(crate) async fn load(store: &Store) -> Result<Self, StoreError> {
+    pub(crate) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
         let mut plan = Self {
             assignments: Arc::new([]),
             places: Arc::default(),
@@ -52,6 +56,7 @@ impl Plan {
             labels: Arc::default(),
             revisions: HashMap::new(),
             empty: ConfigOffer::new(AgentConfigMap::default()),
+            secrets: Arc::new(Secrets::load(store, sealer).await?),
         };
         let mut grants: HashMap<AssignmentId, Grants> = HashMap::new();
         for (id, uid, grant) in store.grants().await? {
@@ -72,12 +77,29 @@ impl Plan {
         self.assignments = assignments.into();
     }
 
-    /// Reads the revisions that are named and not known, and lets go of the others.
-    pub(crate) async fn learn(&mut self, store: &Store) -> Result<(), StoreError> {
+    /// A copy whose offers are filled with other secrets.
+    pub(super) async fn with_secrets(&self, secrets: Secrets, store: &Store) -> Result<Self, StoreError> {
+        let mut next = Self { secrets: Arc::new(secrets), revisions: HashMap::new(), ..self.clone() };
+        next.learn(store).await?;
+        Ok(next)
+    }
+
+    /// The revisions that are ready to be offered.
+    pub(super) fn revisions(&self) -> impl Iterator<Item = &Arc<Known>> {
+        self.revisions.values()
+    }
+
+    /// The revisions that assignments, grants and overrides name.
+    pub(super) fn revisions_in_use(&self) -> HashSet<RevisionId> {
         let of_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
         let of_grants = self.grants.values().flat_map(|grants| grants.values().map(|grant| grant.revision));
         let of_overrides = self.overrides.values().map(|one| one.revision);
-        let named: HashSet<_> = of_assignments.chain(of_grants).chain(of_overrides).collect();
+        of_assignments.chain(of_grants).chain(of_overrides).collect()
+    }
+
+    /// Reads the revisions that are named and not known, and lets go of the others.
+    pub(crate) async fn learn(&mut self, store: &Store) -> Result<(), StoreError> {
+        let named = self.revisions_in_use();
         self.revisions.retain(|id, _| named.contains(id));
         for id in named {
             if self.revisions.contains_key(&id) {
@@ -87,7 +109,9 @@ impl Plan {
             let (config, row, files) =
                 store.revision_by_id(id).await?.ok_or(StoreError::Missing("a revision"))?;
             let readable = checked(&files).ok();
-            let offer = ConfigOffer::new(config_map(files));
+            // Only a revision assigned before schema 7 can fail to render. Its agents keep getting it as written.
+            let offer = readable.as_ref().and_then(|files| self.secrets.offer(files).ok());
+            let offer = offer.unwrap_or_else(|| ConfigOffer::new(config_map(files)));
             self.revisions.insert(id, Arc::new(Known { config, number: row.number, offer, files: readable }));
         }
         Ok(())

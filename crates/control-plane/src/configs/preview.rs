@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use model::{Assignment, AssignmentId, RevisionId, Selector};
-use store::{Preview, PreviewQuery, StoreError};
+use store::{MatchCounts, Preview, PreviewQuery, StoreError};
 
 use super::{Configs, Plan};
 
@@ -37,13 +37,16 @@ impl Configs {
 }
 
 impl Configs {
-    /// How many agents of each assignment a stronger one decides about.
-    pub(crate) async fn outranked(&self, plan: &Plan) -> Result<HashMap<AssignmentId, u64>, StoreError> {
-        if plan.assignments().len() < 2 {
+    /// How many agents each assignment matches.
+    pub(crate) async fn match_counts(
+        &self,
+        plan: &Plan,
+    ) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
+        if plan.assignments().is_empty() {
             return Ok(HashMap::new());
         }
         let all = plan.assignments().iter().map(|one| (one.id, one.selector.clone())).collect();
-        Ok(self.store.outranked_counts(all).await?.into_iter().collect())
+        Ok(self.store.match_counts(all).await?.into_iter().collect())
     }
 }
 

@@ -133,7 +133,7 @@ impl Rollouts {
             let fault = news.fault.as_deref().filter(|place| is_its(place));
             let is_at_once = plan.assignment(*id).is_some_and(|one| one.settled == Some(*target));
             if is_at_once && !rollout.has(uid) && (fault.is_some() || is_its(&news.place)) {
-                rollout.release(uid, &met(*target, news.healthy));
+                rollout.release(uid, &met(*target, news.was_healthy));
             }
             if let Some(fault) = fault {
                 rollout.hear(uid, Standing::Failed, news.healthy);
@@ -157,6 +157,9 @@ impl Rollouts {
     /// Writes what was decided; what the store does not take waits. So does for a moment what will be something else in
     /// the next: most agents answer an offer at once, and then only their answer is written.
     async fn write_down(&self, places: &mut Places) {
+        if let Err(error) = self.configs.rejections.flush(&self.store).await {
+            tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
+        }
         let is_passing = |place: &Place| {
             matches!(place.state, ConfigState::Offered | ConfigState::Applying) && place.reason.is_empty()
         };

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use api::agents::{AgentConfig, ConfigFile, Drift, Offered};
 use bytes::Bytes;
-use model::config::{ConfigFiles, drift};
+use model::config::ConfigFiles;
 use model::redact::redact_file;
+use model::secret::Scrubber;
 use model::{ConfigState, Place};
 use opamp_proto::InstanceUid;
-use opamp_proto::wire::{EffectiveConfig, Message as _};
 use store::{RevisionRow, StoredFile};
 
 use crate::configs::Plan;
 use crate::http::config_json::files_of;
-use crate::opamp::LiveAgent;
+use crate::opamp::{LiveAgent, scrub};
 
 /// What was decided about an agent, where memory knows better than the store.
 pub(super) fn place(live: Option<&Arc<LiveAgent>>, stored: Option<Place>) -> Place {
@@ -46,25 +46,28 @@ pub(super) fn words(plan: &Plan, uid: InstanceUid, place: Place) -> AgentConfig 
         revision: known.map(|known| known.number),
         assignment: assignment.map(|id| id.to_string()),
         pinned: state != ConfigState::Unmanaged && plan.pinned(uid).is_some(),
-        reason: (!reason.is_empty()).then_some(reason),
+        reason: (!reason.is_empty())
+            .then(|| if state == ConfigState::Failed { plan.secrets.mask(&reason) } else { reason }),
     }
 }
 
 /// What is offered, secrets masked, and where the effective configuration differs.
 pub(super) fn compare(
+    plan: &Plan,
     config: String,
     row: RevisionRow,
     files: Vec<StoredFile>,
     effective: Option<Bytes>,
 ) -> (Option<Offered>, Option<Vec<Drift>>) {
     let Ok(files) = files_of(files) else { return (None, None) };
+    let scrubber = &plan.secrets.scrubber;
     let offered = Offered {
         config,
         revision: row.number,
-        hash: hex::encode(row.hash),
+        hash: hex::encode(plan.revision(row.id).map_or(&row.hash[..], |known| known.offer.hash())),
         files: files.iter().map(masked).collect(),
     };
-    (Some(offered), effective.and_then(|effective| differences(&files, effective)))
+    (Some(offered), effective.and_then(|effective| differences(scrubber, &files, effective)))
 }
 
 fn masked(file: &model::config::ConfigFile) -> ConfigFile {
@@ -78,9 +81,8 @@ fn masked(file: &model::config::ConfigFile) -> ConfigFile {
     }
 }
 
-fn differences(files: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
-    let effective = EffectiveConfig::decode(effective).ok()?.config_map?;
-    let found = drift(files, &effective)?;
+fn differences(scrubber: &Scrubber, files: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
+    let found = scrub::drift(scrubber, files, effective)?;
     let one = |drift: model::config::Drift| Drift {
         path: drift.path,
         offered: drift.offered,

@@ -9,7 +9,7 @@ use api::agents::{
     RemoteConfigStatus,
 };
 use bytes::Bytes;
-use model::redact::redact_file;
+use model::redact::{MASK, names, redact_file, redact_message};
 use model::{AgentParts, AttributeValue, Attributes, HealthTree, RemoteConfigState};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message};
@@ -61,26 +61,37 @@ pub(super) fn description(wire: wire::AgentDescription) -> Description {
 fn attributes(list: Vec<model::Attribute>) -> Vec<Attribute> {
     list.into_iter()
         .map(|model::Attribute { key, value }| Attribute {
-            key,
             kind: value.type_name().to_owned(),
-            value: attribute_value(&value),
+            value: attribute_value(&key, &value),
+            key,
         })
         .collect()
 }
 
-/// An attribute's JSON form. Whole numbers are text, since JSON numbers end at 2^53.
-fn attribute_value(value: &AttributeValue) -> Value {
+/// An attribute's JSON form, secrets masked. Whole numbers are text, since JSON numbers end at 2^53.
+fn attribute_value(key: &str, value: &AttributeValue) -> Value {
     match value {
         AttributeValue::Empty => Value::Null,
         AttributeValue::Bool(value) => Value::Bool(*value),
         AttributeValue::Double(number) => serde_json::Number::from_f64(*number)
             .map_or_else(|| Value::String(value.to_string()), Value::Number),
-        AttributeValue::String(_) | AttributeValue::Int(_) | AttributeValue::Bytes(_) => {
-            Value::String(value.to_string())
+        AttributeValue::String(_) | AttributeValue::Bytes(_) if names::is_secret(key) => MASK.into(),
+        AttributeValue::String(text) => redact_message(text).into(),
+        AttributeValue::Int(_) | AttributeValue::Bytes(_) => Value::String(value.to_string()),
+        AttributeValue::Array(items) => {
+            // In `process.command_args`, a flag names the item after it.
+            let flags = items.iter().map(|item| match item {
+                AttributeValue::String(flag) if flag.starts_with('-') && !flag.contains('=') => flag,
+                _ => key,
+            });
+            std::iter::once(key)
+                .chain(flags)
+                .zip(items)
+                .map(|(key, item)| attribute_value(key, item))
+                .collect()
         }
-        AttributeValue::Array(items) => items.iter().map(attribute_value).collect(),
         AttributeValue::Map(pairs) => {
-            let pairs = pairs.iter().map(|pair| (pair.key.clone(), attribute_value(&pair.value)));
+            let pairs = pairs.iter().map(|pair| (pair.key.clone(), attribute_value(&pair.key, &pair.value)));
             Value::Object(pairs.collect::<Map<_, _>>())
         }
     }
@@ -91,8 +102,8 @@ pub(super) fn health(tree: HealthTree) -> Health {
         tree;
     Health {
         healthy,
-        status,
-        last_error,
+        status: redact_message(&status),
+        last_error: redact_message(&last_error),
         start_time: start_time.map(rfc3339),
         status_time: status_time.map(rfc3339),
         attributes: attributes(list),
@@ -150,7 +161,7 @@ pub(super) fn package_statuses(statuses: wire::PackageStatuses) -> Value {
     json!({
         "packages": packages,
         "all_packages_hash": hex::encode(server_provided_all_packages_hash),
-        "error": said(error_message),
+        "error": said(redact_message(&error_message)),
     })
 }
 
@@ -175,7 +186,7 @@ fn package_status(status: wire::PackageStatus) -> Value {
         "agent_has_hash": said(hex::encode(agent_has_hash)),
         "server_offered_version": said(server_offered_version),
         "server_offered_hash": said(hex::encode(server_offered_hash)),
-        "error": said(error_message),
+        "error": said(redact_message(&error_message)),
         "download_percent": download_details.as_ref().map(|details| details.download_percent),
         "download_bytes_per_second": download_details.as_ref().map(|details| details.download_bytes_per_second),
     })
@@ -187,13 +198,17 @@ pub(super) fn connection_settings_status(status: wire::ConnectionSettingsStatus)
     json!({
         "hash": said(hex::encode(last_connection_settings_hash)),
         "status": enum_word::<wire::ConnectionSettingsStatuses>(status, prefix, |known| known.as_str_name()),
-        "error": said(error_message),
+        "error": said(redact_message(&error_message)),
     })
 }
 
 pub(super) fn remote_config_status(state: RemoteConfigState) -> RemoteConfigStatus {
     let RemoteConfigState { status, hash, error } = state;
-    RemoteConfigStatus { hash: hex::encode(hash), status: status.as_str().to_owned(), error: said(error) }
+    RemoteConfigStatus {
+        hash: hex::encode(hash),
+        status: status.as_str().to_owned(),
+        error: said(redact_message(&error)),
+    }
 }
 
 /// The word of an enum's number in lower case; the number itself when this build does not know it.

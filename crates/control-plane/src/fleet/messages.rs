@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use api::history::{AgentMessage, Messages};
 use bytes::Bytes;
+use model::secret::Scrubber;
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use opamp_server::Direction;
@@ -13,18 +14,22 @@ use serde_json::{Map, Value, json};
 
 use super::detail;
 use crate::clock::rfc3339;
+use crate::opamp::scrub::Scrub;
 use crate::opamp::{Look, Passed};
 
 /// What somebody sees who looks at an agent.
-pub(crate) fn messages(look: Look) -> Messages {
-    Messages { kept_until: rfc3339(look.until), items: look.messages.into_iter().map(message).collect() }
+pub(crate) fn messages(look: Look, scrubber: &Scrubber) -> Messages {
+    Messages {
+        kept_until: rfc3339(look.until),
+        items: look.messages.into_iter().map(|passed| message(passed, scrubber)).collect(),
+    }
 }
 
-fn message(passed: Passed) -> AgentMessage {
+fn message(passed: Passed, scrubber: &Scrubber) -> AgentMessage {
     let Passed { at, direction, size, bytes } = passed;
     let (word, body) = match direction {
-        Direction::FromAgent => ("from agent", bytes.map(from_agent)),
-        Direction::ToAgent => ("to agent", bytes.map(to_agent)),
+        Direction::FromAgent => ("from agent", bytes.map(|bytes| from_agent(bytes, scrubber))),
+        Direction::ToAgent => ("to agent", bytes.map(|bytes| to_agent(bytes, scrubber))),
     };
     AgentMessage {
         at: rfc3339(at),
@@ -49,11 +54,12 @@ fn broken(error: &impl std::fmt::Display) -> Value {
     json!({ "cannot be read": error.to_string() })
 }
 
-fn from_agent(bytes: Bytes) -> Value {
-    let message = match wire::AgentToServer::decode(bytes) {
+fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
+    let mut message = match wire::AgentToServer::decode(bytes) {
         Ok(message) => message,
         Err(error) => return broken(&error),
     };
+    message.scrub(scrubber);
     let wire::AgentToServer {
         instance_uid,
         sequence_num,
@@ -93,11 +99,12 @@ fn from_agent(bytes: Bytes) -> Value {
     Value::Object(fields.0)
 }
 
-fn to_agent(bytes: Bytes) -> Value {
-    let message = match wire::ServerToAgent::decode(bytes) {
+fn to_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
+    let mut message = match wire::ServerToAgent::decode(bytes) {
         Ok(message) => message,
         Err(error) => return broken(&error),
     };
+    message.remote_config.scrub(scrubber);
     let wire::ServerToAgent {
         instance_uid,
         error_response,

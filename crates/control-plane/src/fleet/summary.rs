@@ -6,6 +6,7 @@ use api::agents::{AgentConfig, AgentSummary, RemoteConfig};
 use model::{AgentFacts, ConnectionState, UnixMillis};
 
 use crate::clock::{of_system, rfc3339};
+use crate::configs::Plan;
 use crate::opamp::{LiveAgent, transport_of};
 
 /// The row of an agent. `live` is its session on this server.
@@ -52,6 +53,14 @@ pub(super) fn summary(row: model::AgentSummary, live: Option<&Arc<LiveAgent>>) -
         replaces: replaces.map(|uid| uid.to_string()),
         labels,
         config: AgentConfig::default(),
+    }
+}
+
+/// Masks the free text in a row.
+pub(super) fn mask(row: &mut model::AgentSummary, plan: &Plan) {
+    row.health_status = plan.secrets.mask(&row.health_status);
+    if let Some(state) = &mut row.remote_config {
+        state.error = plan.secrets.mask(&state.error);
     }
 }
 

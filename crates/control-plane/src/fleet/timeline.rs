@@ -20,7 +20,7 @@ const MOST: u32 = 200;
 impl Fleet {
     /// What happened to an agent, the newest first. `None`: it is not known.
     pub(crate) async fn timeline(&self, uid: InstanceUid) -> Result<Option<Timeline>, StoreError> {
-        let Some(row) = self.store.get_agent(uid).await? else { return Ok(None) };
+        let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let stored = self.store.agent_place(uid).await?;
         let (live, plan) = (self.live(uid), self.configs.plan());
         let assignment = config::place(live.as_ref(), stored).assignment;

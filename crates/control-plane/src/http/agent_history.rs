@@ -46,5 +46,5 @@ pub(super) async fn messages(
     let wait = Duration::from_secs(60);
     let look =
         look.ok_or_else(|| ApiError::unavailable("as many agents are watched at once as may be", wait))?;
-    Ok(Json(crate::fleet::messages(look)))
+    Ok(Json(crate::fleet::messages(look, &context.configs.plan().secrets.scrubber)))
 }

@@ -2,8 +2,8 @@
 //! assignment reaches is in `reach`, overrides of single agents in `overrides`.
 
 use api::assignments::{
-    Assignment as AssignmentJson, AssignmentPage, AssignmentPatch, AssignmentQuery, DeleteAssignment,
-    NewAssignment, SetRevision,
+    AssignmentPatch, AssignmentQuery, AssignmentStatus as AssignmentJson, AssignmentStatusPage,
+    DeleteAssignment, NewAssignment, SetRevision,
 };
 use axum::Json;
 use axum::extract::State;
@@ -26,19 +26,18 @@ use crate::configs::{NewRollout, Plan};
 /// Lists assignments, those that win first.
 #[utoipa::path(get, path = "/assignments", operation_id = "list_assignments", tag = "assignments",
     params(AssignmentQuery),
-    responses((status = OK, description = "A page of them.", body = AssignmentPage)))]
+    responses((status = OK, description = "A page of them.", body = AssignmentStatusPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
     parameters: Parameters,
-) -> Result<Json<AssignmentPage>, ApiError> {
+) -> Result<Json<AssignmentStatusPage>, ApiError> {
     let parameters = parameters.only(&["config", "state", "limit", "cursor"])?;
     let state: Option<AssignmentState> =
         parameters.parse("state", "rolling, paused, done, aborted or clearing", |text| text.parse().ok())?;
     let after = parameters.parse("cursor", "the next_cursor of the page before", |text| text.parse().ok())?;
     let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
     let plan = context.configs.plan();
-    let outranked = context.configs.outranked(&plan).await?;
     let is_of = |one: &&Assignment| {
         let config = one.goal().and_then(|id| plan.revision(id)).map(|known| known.config.as_str());
         parameters.get("config").is_none_or(|name| config == Some(name))
@@ -48,13 +47,10 @@ pub(super) async fn list(
     let total = all.len();
     let page: Vec<_> = all.into_iter().skip(after).take(limit).collect();
     let figures = config_json::Figures::of(&context, &plan, page.iter().copied()).await?;
-    let json = |one: &Assignment| {
-        config_json::assignment(&figures, one, outranked.get(&one.id).copied().unwrap_or(0))
-    };
-    let items: Vec<_> = page.into_iter().map(json).collect();
+    let items: Vec<_> = page.into_iter().map(|one| config_json::assignment(&figures, one)).collect();
     let next = after + items.len();
     let next_cursor = (next < total).then(|| next.to_string());
-    Ok(Json(AssignmentPage { items, next_cursor, total: total as u64 }))
+    Ok(Json(AssignmentStatusPage { items, next_cursor, total: total as u64 }))
 }
 
 /// Assigns a revision to the agents of a selector: a rollout begins. For operators.
@@ -121,12 +117,13 @@ pub(super) async fn change(
         }
         assignment.priority = patch.priority.unwrap_or(assignment.priority);
         assignment.batch_percent = batch_percent.unwrap_or(assignment.batch_percent);
+        assignment.rollout_percent = batch_percent.unwrap_or(assignment.rollout_percent);
     };
     let changed = context.configs.amend(&context.server, id, version.0, amend, entry).await?;
     answer(&context, changed).await
 }
 
-/// Brings an assignment to another revision; an older one rolls back. For operators.
+/// Brings an assignment to another revision; an older one rolls back, the same one retries. For operators.
 #[utoipa::path(post, path = "/assignments/{id}/revision", operation_id = "set_assignment_revision",
     tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
     request_body = SetRevision,
@@ -189,10 +186,7 @@ pub(super) async fn revision_of(
 async fn one(context: &Context, assignment: &Assignment) -> Result<AssignmentJson, ApiError> {
     let plan = context.configs.plan();
     let figures = config_json::Figures::of(context, &plan, [assignment]).await?;
-    let selector = &assignment.selector;
-    let preview =
-        context.configs.preview(Some(assignment.id), selector, assignment.priority, None, 1).await?;
-    Ok(config_json::assignment(&figures, assignment, preview.outranked))
+    Ok(config_json::assignment(&figures, assignment))
 }
 
 pub(super) async fn answer(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {

@@ -94,7 +94,8 @@ impl Format {
 /// The file in pieces, so that a long trail is never in memory as a whole.
 fn pieces(store: Store, query: AuditQuery, format: Format) -> impl Stream<Item = Result<Bytes, StoreError>> {
     let head = match format {
-        Format::Csv => "id,at,actor_kind,actor,address,action,object,before,after\r\n",
+        // Without the byte order mark, Excel reads the file in a legacy code page.
+        Format::Csv => "\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n",
         Format::Lines => "",
     };
     let start = (Some(0), head.to_owned());

@@ -3,16 +3,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::assignments::{Assignment as AssignmentJson, Pause, Progress};
+use api::assignments::{Assignment as AssignmentJson, AssignmentStatus, Pause, Progress};
 use api::configs::{
     Change, ConfigDetail, ConfigProblem, ConfigSummary, Diff, DiffLine, File, FileDiff, FileSummary,
     Revision, RevisionSummary,
 };
 use model::config::diff::{Difference, LineKind};
 use model::config::{ConfigFile, ConfigFiles, Problem};
-use model::{Assignment, ConfigState};
+use model::redact::redact_message;
+use model::{Assignment, AssignmentId, AssignmentState, ConfigState};
 use opamp_proto::InstanceUid;
-use store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, RevisionRow, StoredFile};
+use store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
 
 use super::context::Context;
 use super::problem::ApiError;
@@ -22,7 +23,7 @@ use crate::configs::{Plan, checked};
 pub(super) fn summary(row: &ConfigRow) -> ConfigSummary {
     ConfigSummary {
         name: row.name.clone(),
-        description: row.description.clone(),
+        description: redact_message(&row.description),
         revision: row.latest.number,
         updated_at: rfc3339(row.latest.created_at),
         author: row.latest.author.clone(),
@@ -45,7 +46,7 @@ pub(super) fn revision(config: &str, row: RevisionRow, files: &ConfigFiles) -> R
         config: config.to_owned(),
         number: row.number,
         author: row.author,
-        message: row.message,
+        message: redact_message(&row.message),
         created_at: rfc3339(row.created_at),
         hash: hex::encode(row.hash),
         files: files_json(files),
@@ -67,7 +68,7 @@ pub(super) fn history(row: HistoryRow) -> RevisionSummary {
     RevisionSummary {
         number: revision.number,
         author: revision.author,
-        message: revision.message,
+        message: redact_message(&revision.message),
         created_at: rfc3339(revision.created_at),
         hash: hex::encode(revision.hash),
         files: files.into_iter().map(file).collect(),
@@ -112,6 +113,7 @@ pub(super) fn diff(difference: Difference) -> Diff {
 pub(super) struct Figures {
     plan: Arc<Plan>,
     counts: Vec<AssignmentCount>,
+    matches: HashMap<AssignmentId, MatchCounts>,
     agents: HashMap<InstanceUid, AgentName>,
 }
 
@@ -125,21 +127,29 @@ impl Figures {
         let stopped_by = some.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
         Ok(Self {
             plan: plan.clone(),
+            matches: context.configs.match_counts(plan).await?,
             counts: context.store.assignment_counts().await?,
             agents: context.store.agent_names(stopped_by).await?,
         })
     }
 }
 
-/// An assignment with how far its agents are; `outranked`: of so many a stronger one decides.
-pub(super) fn assignment(figures: &Figures, one: &Assignment, outranked: u64) -> AssignmentJson {
-    let Figures { plan, counts, agents } = figures;
+/// An assignment with how far its agents are.
+pub(super) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatus {
+    let Figures { plan, counts, matches, agents } = figures;
     let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
     let said = |text: &String| (!text.is_empty()).then(|| text.clone());
     let number =
         |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
     let known = one.goal().and_then(|id| plan.revision(id));
-    AssignmentJson {
+    let has_applied = |count: &&AssignmentCount| {
+        (count.assignment, count.revision) == (one.id, one.goal())
+            && matches!(count.state, ConfigState::InSync | ConfigState::Drifted)
+    };
+    let mut status = AssignmentStatus::default();
+    status.unhealthy = counts.iter().filter(has_applied).map(|count| count.unhealthy).sum();
+    status.rollout_batch_percent = Some(one.rollout_percent.into());
+    status.assignment = AssignmentJson {
         id: one.id.to_string(),
         config: known.map(|known| known.config.clone()).unwrap_or_default(),
         selector: one.selector.to_string(),
@@ -153,19 +163,21 @@ pub(super) fn assignment(figures: &Figures, one: &Assignment, outranked: u64) ->
             agent: fault.agent.map(|uid| uid.to_string()),
             agent_name: stopped_by.and_then(|it| said(&it.name)),
             host: stopped_by.and_then(|it| said(&it.host)),
-            text: fault.text.clone(),
+            text: plan.secrets.mask(&fault.text),
         }),
-        progress: Progress { outranked, ..progress(one, counts) },
+        progress: progress(one, counts, matches.get(&one.id).copied().unwrap_or_default()),
         created_by: one.created_by.clone(),
         created_at: rfc3339(one.created_at),
         updated_at: rfc3339(one.updated_at),
-    }
+    };
+    status
 }
 
 /// How far the agents are about which an assignment decides.
-fn progress(one: &Assignment, counts: &[AssignmentCount]) -> Progress {
+fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) -> Progress {
     let goal = one.goal();
-    let mut progress = Progress::default();
+    let mut progress = Progress { outranked: matches.outranked, ..Progress::default() };
+    let mut offline = matches.offline;
     for count in counts.iter().filter(|count| count.assignment == one.id) {
         let agents = count.agents;
         progress.matched += agents;
@@ -174,6 +186,9 @@ fn progress(one: &Assignment, counts: &[AssignmentCount]) -> Progress {
             continue;
         }
         progress.eligible += agents;
+        if !count.connected {
+            offline = offline.saturating_sub(agents);
+        }
         if count.revision != goal {
             match count.connected {
                 true => progress.waiting += agents,
@@ -187,6 +202,15 @@ fn progress(one: &Assignment, counts: &[AssignmentCount]) -> Progress {
             ConfigState::Failed => progress.failed += agents,
             _ => progress.applying += agents,
         }
+    }
+    // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
+    if one.state != AssignmentState::Clearing {
+        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible);
+        progress.offline += missing.min(offline);
+        progress.waiting += missing.saturating_sub(offline);
+        progress.eligible += missing;
+        progress.incapable = progress.incapable.max(matches.incapable);
+        progress.matched = progress.eligible + progress.incapable;
     }
     progress
 }

@@ -59,7 +59,7 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let NewConfig { name, description, message, files } = new;
-    let files = accepted(files)?;
+    let files = accepted(&context, files)?;
     made(&context, &caller, "config.create", name, description, message, files).await
 }
 
@@ -77,13 +77,19 @@ pub(super) async fn import(
     let uid = agent.parse().map_err(|error: opamp_proto::uid::InvalidUid| {
         ApiError::unprocessable(Some("agent".to_owned()), error.to_string())
     })?;
-    let found = context.store.get_agent(uid).await?;
+    let found = context.fleet.agent(uid).await?;
     let found = found.ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))?;
     let effective = found.parts.get(Part::EffectiveConfig).cloned();
     let effective = effective.and_then(|bytes| EffectiveConfig::decode(bytes).ok());
-    let files = effective.and_then(|config| config.config_map).unwrap_or_default().config_map;
+    let mut files = effective.and_then(|config| config.config_map).unwrap_or_default().config_map;
     if files.is_empty() {
         return Err(ApiError::conflict("the agent has not reported an effective configuration"));
+    }
+    // A Collector with `reports_raw_config` reports its configuration twice: re-marshalled, and as written.
+    if files.keys().eq(["", "raw"])
+        && let Some(raw) = files.remove("raw")
+    {
+        files.insert(String::new(), raw);
     }
     let text = |body: bytes::Bytes| String::from_utf8(body.to_vec());
     let mut taken = Vec::new();
@@ -95,7 +101,7 @@ pub(super) async fn import(
         taken.push(NewFile { name, content_type, body });
     }
     let message = message.unwrap_or_else(|| format!("imported from agent {uid}"));
-    made(&context, &caller, "config.import", name, None, Some(message), accepted(taken)?).await
+    made(&context, &caller, "config.import", name, None, Some(message), accepted(&context, taken)?).await
 }
 
 async fn made(
@@ -108,8 +114,8 @@ async fn made(
     files: ConfigFiles,
 ) -> Result<Response, ApiError> {
     let name = config_name(name)?;
-    let description = text("description", description)?;
-    let new = revision(caller, text("message", message)?, &files);
+    let description = text(context, "description", description)?;
+    let new = revision(caller, text(context, "message", message)?, &files);
     let entry = caller.entry(action, format!("config/{name}"));
     let entry = entry.with(None, Some(json!({ "revision": 1, "hash": hex::encode(files.hash()) })));
     let row = context.store.create_config(&name, description, new, entry).await?;
@@ -145,7 +151,7 @@ pub(super) async fn change(
     LargeBody(patch): LargeBody<ConfigPatch>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let description = text("description", patch.description)?;
+    let description = text(&context, "description", patch.description)?;
     let entry = caller.entry("config.describe", format!("config/{name}"));
     let changed = context.store.describe_config(&name, description, version.0, entry).await?;
     let row = done(changed, &name)?;
@@ -204,8 +210,8 @@ pub(super) async fn add_revision(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let NewRevision { message, files, based_on } = new;
-    let files = accepted(files)?;
-    let new = revision(&caller, text("message", message)?, &files);
+    let files = accepted(&context, files)?;
+    let new = revision(&caller, text(&context, "message", message)?, &files);
     let entry = caller.entry("config.revise", format!("config/{name}"));
     let added = context
         .store
@@ -331,13 +337,13 @@ pub(super) fn config_name(name: String) -> Result<String, ApiError> {
     }
 }
 
-/// A text for people; it may have lines.
-fn text(field: &'static str, text: Option<String>) -> Result<String, ApiError> {
+/// A text for people, secrets masked; it may have lines.
+fn text(context: &Context, field: &'static str, text: Option<String>) -> Result<String, ApiError> {
     let text = text.unwrap_or_default().trim().to_owned();
     let is_odd = |c: char| model::name::is_unseen(c) && c != '\n';
     if text.chars().count() > MAX_TEXT || text.chars().any(is_odd) {
         let detail = format!("{field} has at most {MAX_TEXT} characters and none that cannot be seen");
         return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
     }
-    Ok(text)
+    Ok(context.configs.plan().secrets.mask(&text))
 }

@@ -11,6 +11,7 @@ use super::configs::{config_name, find, numbered};
 use super::context::Context;
 use super::problem::ApiError;
 use super::request::LargeBody;
+use crate::configs::Plan;
 
 /// Checks files without keeping them, and says what saving them would do.
 #[utoipa::path(post, path = "/configs/check", operation_id = "check_config", tag = "configs",
@@ -21,8 +22,9 @@ pub(super) async fn check_draft(
     _: Caller,
     LargeBody(CheckRequest { files: sent, config }): LargeBody<CheckRequest>,
 ) -> Result<Json<Check>, ApiError> {
-    let look = || match files(sent) {
-        Ok(files) => (problems(&files), Some(files)),
+    let plan = context.configs.plan();
+    let look = move || match files(sent) {
+        Ok(files) => (problems(&plan, &files), Some(files)),
         Err(error) => (vec![problem((&error).into())], None),
     };
     let (problems, files) = aside(look).await?;
@@ -87,14 +89,18 @@ fn files(files: Vec<NewFile>) -> Result<ConfigFiles, model::config::InvalidFiles
     )
 }
 
-fn problems(files: &ConfigFiles) -> Vec<ConfigProblem> {
-    check(files).into_iter().map(problem).collect()
+fn problems(plan: &Plan, files: &ConfigFiles) -> Vec<ConfigProblem> {
+    let mut found = check(files);
+    if found.iter().all(|one| one.severity != Severity::Error) {
+        found.extend(plan.secrets.offer(files).err());
+    }
+    found.into_iter().map(problem).collect()
 }
 
 /// Files without an error in them.
-pub(super) fn accepted(new: Vec<NewFile>) -> Result<ConfigFiles, ApiError> {
+pub(super) fn accepted(context: &Context, new: Vec<NewFile>) -> Result<ConfigFiles, ApiError> {
     let files = files(new).map_err(|error| refused(vec![problem((&error).into())]))?;
-    let problems = problems(&files);
+    let problems = problems(&context.configs.plan(), &files);
     match problems.iter().any(|one| one.severity == Severity::Error.as_str()) {
         true => Err(refused(problems)),
         false => Ok(files),

@@ -57,9 +57,11 @@ async fn rollouts(context: &Context) -> Result<Vec<Assignment>, ApiError> {
         return Ok(Vec::new());
     }
     let figures = config_json::Figures::of(context, &plan, open.iter().copied()).await?;
-    let outranked = context.configs.outranked(&plan).await?;
     let json = |one: &model::Assignment| {
-        config_json::assignment(&figures, one, outranked.get(&one.id).copied().unwrap_or(0))
+        // These are open rollouts, so the batch size is the one in effect.
+        let mut json = config_json::assignment(&figures, one).assignment;
+        json.batch_percent = one.rollout_percent.into();
+        json
     };
     Ok(open.into_iter().map(json).collect())
 }

@@ -1,6 +1,6 @@
 //! The verbs of a rollout: stopped, resumed and ended by an operator.
 
-use api::assignments::{Assignment as AssignmentJson, Reason};
+use api::assignments::{AssignmentStatus as AssignmentJson, Reason};
 use axum::extract::State;
 use axum::response::Response;
 use model::Role;
@@ -28,7 +28,7 @@ pub(super) async fn pause(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.pause", format!("assignment/{id}")));
-    let text = reason_text(reason, || format!("paused by {}", caller.name()))?;
+    let text = reason_text(&context, reason, || format!("paused by {}", caller.name()))?;
     let paused = context.configs.pause(&context.server, id, version.0, text, entry).await?;
     answer(&context, paused).await
 }
@@ -62,12 +62,16 @@ pub(super) async fn abort(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.abort", format!("assignment/{id}")));
-    let text = reason_text(reason, || format!("aborted by {}", caller.name()))?;
+    let text = reason_text(&context, reason, || format!("aborted by {}", caller.name()))?;
     let aborted = context.configs.abort(&context.server, id, version.0, text, entry).await?;
     answer(&context, aborted).await
 }
 
-fn reason_text(reason: Reason, otherwise: impl FnOnce() -> String) -> Result<String, ApiError> {
+fn reason_text(
+    context: &Context,
+    reason: Reason,
+    otherwise: impl FnOnce() -> String,
+) -> Result<String, ApiError> {
     let text = reason.reason.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
     let Some(text) = text else { return Ok(otherwise()) };
     if text.chars().count() > MAX_REASON || model::name::seen(&text).is_err() {
@@ -75,5 +79,5 @@ fn reason_text(reason: Reason, otherwise: impl FnOnce() -> String) -> Result<Str
             format!("a reason has at most {MAX_REASON} characters on one line, all of which can be seen");
         return Err(ApiError::unprocessable(Some("reason".to_owned()), detail));
     }
-    Ok(text)
+    Ok(context.configs.plan().secrets.mask(&text))
 }

@@ -19,9 +19,10 @@ use super::context::Context;
 use super::problem::ApiError;
 use super::request::MAX_BODY;
 use super::{
-    agent_history, agents, api_tokens, assignments, audit, configs, console, drafts, event_stream, headers,
-    health, host_door, hosts, idempotency, labels, metrics, openapi, overrides, overview, preconditions,
-    project_files, projects, reach, rollouts, service_logs, services, session, tokens, users, views,
+    agent_history, agents, api_tokens, assignments, audit, config_secrets, configs, console, drafts,
+    event_stream, headers, health, host_door, hosts, idempotency, labels, metrics, openapi, overrides,
+    overview, preconditions, project_files, projects, reach, rollouts, service_logs, services, session,
+    tokens, users, views,
 };
 use crate::hosts::install::INSTALL_PATH;
 
@@ -51,6 +52,8 @@ fn resources() -> OpenApiRouter<Context> {
         .routes(routes!(configs::revisions, configs::add_revision))
         .routes(routes!(configs::show_revision))
         .routes(routes!(configs::diff_revisions))
+        .routes(routes!(config_secrets::list))
+        .routes(routes!(config_secrets::set, config_secrets::remove))
         .routes(routes!(assignments::list, assignments::create))
         .routes(routes!(reach::preview))
         .routes(routes!(assignments::show, assignments::change, assignments::remove))

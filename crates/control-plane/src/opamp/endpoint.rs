@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::{AgentParts, ServerEpoch, SessionEpoch, Transport, UnixMillis};
+use model::secret::Scrubber;
+use model::{ServerEpoch, SessionEpoch, Transport, UnixMillis};
 use opamp_proto::Part;
 use opamp_server::{
     Agent, CloseReason, ConnectRequest, Direction, Disconnect, Handler, Overload, Refusal, Rejection,
@@ -17,6 +18,7 @@ use store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store, Stor
 
 use super::credentials::{Credentials, Entry};
 use super::outgoing::Outgoing;
+use super::scrub;
 use super::state::AgentState;
 use super::watched::Watched;
 use crate::clock;
@@ -112,7 +114,7 @@ impl Handler for Endpoint {
         let session = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
         let mut write = self.write_of(agent, session, now);
         write.session = Some(session_start(agent, now));
-        add_report(&mut write, agent, first);
+        add_report(&mut write, agent, first, &self.configs.plan().secrets.scrubber);
         let outcome = self.enrol(agent, write, now).await?;
         agent.data().admit(session, now, outcome == EnrolOutcome::Enrolled);
         agent.principal().credential.touch(now);
@@ -135,7 +137,7 @@ impl Handler for Endpoint {
                 write.session = Some(session_start(agent, state.since()));
             }
             write.last_seen = clock::now();
-            add_report(write, agent, report);
+            add_report(write, agent, report, &self.configs.plan().secrets.scrubber);
         });
     }
 
@@ -263,19 +265,23 @@ pub(crate) const fn transport_of(transport: opamp_server::Transport) -> Transpor
     }
 }
 
-/// Copies what changed: a message's bytes do not outlive the call.
-fn add_report(write: &mut AgentWrite, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
+/// Copies what changed, without stored secrets: a message's bytes do not outlive the call.
+fn add_report(
+    write: &mut AgentWrite,
+    agent: &Arc<LiveAgent>,
+    report: &StatusReport<'_>,
+    scrubber: &Scrubber,
+) {
     write.sequence_num = report.sequence_num();
     if report.capabilities_changed() || report.is_first() {
         write.capabilities = Some(agent.read(|session| session.capabilities()));
     }
     for part in report.changed().iter() {
-        add_part(&mut write.parts, part, report.raw(part));
-    }
-}
-
-fn add_part(parts: &mut AgentParts, part: Part, raw: Option<&[u8]>) {
-    if let Some(raw) = raw {
-        parts.set(part, Some(Bytes::copy_from_slice(raw)));
+        let Some(raw) = report.raw(part) else { continue };
+        let scrubbed = scrub::part(scrubber, part, raw);
+        if let (Part::EffectiveConfig, Some(stored)) = (part, &scrubbed) {
+            agent.data().set_scrubbed(raw, stored);
+        }
+        write.parts.set(part, Some(scrubbed.unwrap_or_else(|| Bytes::copy_from_slice(raw))));
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use model::UnixMillis;
 use model::state::PollGap;
+use opamp_proto::server::Kept;
 use store::AgentWrite;
 
 use crate::configs::Placed;
@@ -24,6 +25,8 @@ pub(crate) struct AgentState {
     pending: Mutex<Option<Arc<AgentWrite>>>,
     rhythm: Mutex<Rhythm>,
     placed: Mutex<Option<Box<Placed>>>,
+    /// Digests of the last effective configuration that contained secrets: as reported, and as stored.
+    scrubbed: Mutex<Option<Box<[Kept; 2]>>>,
 }
 
 /// When a polling agent comes.
@@ -84,6 +87,18 @@ impl AgentState {
     /// What it is to run, and how far it is.
     pub(crate) fn placed(&self) -> MutexGuard<'_, Option<Box<Placed>>> {
         self.placed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that an effective configuration is stored without its secrets.
+    pub(crate) fn set_scrubbed(&self, reported: &[u8], stored: &[u8]) {
+        let digests = [reported, stored].map(|bytes| Kept::of(bytes, false));
+        *self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(digests));
+    }
+
+    /// Whether `stored` is the stored form of the `reported` effective configuration.
+    pub(crate) fn is_stored_as(&self, reported: &Kept, stored: &[u8]) -> bool {
+        let scrubbed = self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner);
+        reported.is(stored) || scrubbed.as_deref().is_some_and(|[from, to]| from == reported && to.is(stored))
     }
 
     /// What is not written yet.

@@ -99,7 +99,7 @@ async fn the_trail_comes_in_pages_and_as_a_file() {
     let newest_first: Vec<_> = first.items.into_iter().chain(second.items).collect();
     assert_eq!(lines.iter().rev().cloned().collect::<Vec<_>>(), newest_first);
     let csv = export("csv").await;
-    assert!(csv.starts_with("id,at,actor_kind,actor,address,action,object,before,after\r\n"));
+    assert!(csv.starts_with("\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n"));
     assert_eq!(csv.lines().count(), 6);
     // No spreadsheet takes a name for a formula.
     assert!(csv.contains("\"'=cmd|' /C calc'!A0, \"\"x\"\"#"), "{csv}");

@@ -24,7 +24,7 @@ pub(crate) async fn revise(operator: &Operator, body: &str) {
 }
 
 /// Assigns the last revision to everybody at once.
-async fn assign(operator: &Operator, more: Value) -> String {
+pub(crate) async fn assign(operator: &Operator, more: Value) -> String {
     let mut body = json!({ "config": "web", "selector": "", "batch_percent": 100 });
     for (key, value) in more.as_object().unwrap() {
         body[key] = value.clone();
@@ -43,7 +43,7 @@ pub(crate) fn path_of(number: u32) -> String {
     format!("/agents/{}", uid(number))
 }
 
-async fn state(operator: &Operator, number: u32, state: &str) -> Value {
+pub(crate) async fn state(operator: &Operator, number: u32, state: &str) -> Value {
     operator.when(state, &path_of(number), |agent| agent["config"]["state"] == state).await
 }
 

@@ -1,5 +1,7 @@
 //! What gives a secret away wherever it stands, also inside longer texts and broken files: `key=value` and
-//! quoted `"key": "value"` pairs, passwords in URLs, bearer tokens, private keys in PEM.
+//! quoted `"key": "value"` pairs, flags, passwords in URLs and DSNs, tokens, private keys in PEM.
+
+use std::ops::Range;
 
 use super::Marks;
 use super::flow::{line_end, quoted};
@@ -8,6 +10,9 @@ use super::names;
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     pairs(text, marks);
     urls(text, marks);
+    dsns(text, marks);
+    flags(text, marks);
+    tokens(text, marks);
     bearers(text, marks);
     private_keys(text, marks);
 }
@@ -16,40 +21,128 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
 /// a quoted key and a colon, as in JSON inside of a text.
 fn pairs(text: &str, marks: &mut Marks<'_>) {
     let bytes = text.as_bytes();
+    let mut done = 0;
     for (at, byte) in bytes.iter().enumerate().filter(|(_, byte)| matches!(byte, b'=' | b':')) {
-        let Some((name, is_quoted)) = name_before(text, at) else { continue };
+        let Some((name, is_quoted)) = name_before(text, at).filter(|_| at >= done) else { continue };
         let follows = bytes.get(at + 1).copied().unwrap_or(b' ');
         let is_pair = match byte {
             b'=' => follows != b'=' && follows != b'~',
             _ => is_quoted,
         };
-        if is_pair && names::is_secret(name) {
+        let is_query = matches!(name, "key" | "code" | "p") && text[..at - name.len()].ends_with(['?', '&']);
+        if let Some(place) = header_list(text, name, at + 1) {
+            done = place.end;
+            marks.add(place);
+        } else if is_pair && (is_query || names::is_secret(name)) {
             value_after(text, at + 1, marks);
         }
     }
 }
 
+/// The list in `OTEL_EXPORTER_OTLP_HEADERS=a=x,b=Basic y`. Values may contain spaces, so it ends with its line or string.
+fn header_list(text: &str, name: &str, start: usize) -> Option<Range<usize>> {
+    let list = text[start..].trim_start_matches([' ', '"', '\'', '\\']);
+    let first = list.bytes().take_while(is_name_byte).count();
+    if first == 0 || !list[first..].starts_with('=') || !name.to_ascii_lowercase().ends_with("headers") {
+        return None;
+    }
+    let start = text.len() - list.len();
+    Some(start..start + list.find(['\n', '"', '\'', '\\']).unwrap_or(list.len()))
+}
+
+fn is_name_byte(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"_-.".contains(byte)
+}
+
+/// `--password x`, and `"--password", "x"` in a list of arguments.
+fn flags(text: &str, marks: &mut Marks<'_>) {
+    for (at, _) in text.match_indices("--") {
+        let end = at + text[at..].bytes().take(64).take_while(is_name_byte).count();
+        let rest = text[end..].trim_start_matches(['"', '\'']);
+        let Some(value) = rest.strip_prefix([',', ' ']) else { continue };
+        if names::is_secret(&text[at..end]) && !value.trim_start_matches([' ', '"', '\'']).starts_with('-') {
+            value_after(text, text.len() - value.len(), marks);
+        }
+    }
+}
+
+/// DSNs without a scheme: `user:password@tcp(db)/name`, `user:password@account/name`, `user/password@db:1521/name`.
+fn dsns(text: &str, marks: &mut Marks<'_>) {
+    let mut next = 0;
+    for word in text.split([' ', '\t', '\n', '"', '\'', '`']) {
+        let start = next;
+        next += word.len() + 1;
+        let Some((login, host)) = word.rsplit_once('@') else { continue };
+        if login.contains("://") || login.starts_with("mailto:") || host.starts_with("sha256:") {
+            continue;
+        }
+        // Not a module path in a stack trace, such as `otelcol/x@v1.2.0/run.go:7`.
+        let has_port = host.trim_start_matches('/').split('/').next().is_some_and(|host| host.contains(':'));
+        let separator =
+            login.find(':').or_else(|| login.find('/').filter(|_| has_port && !host.starts_with('v')));
+        if let Some(separator) = separator {
+            marks.add(start + separator + 1..start + login.len());
+        }
+    }
+}
+
+/// Tokens that a vendor's prefix or the URL path before them gives away.
+fn tokens(text: &str, marks: &mut Marks<'_>) {
+    const PREFIXES: &[&str] = &[
+        "eyJ",
+        "ghp_",
+        "github_pat_",
+        "glpat-",
+        "glc_",
+        "glsa_",
+        "xoxb-",
+        "dt0c01.",
+        "NRAK-",
+        "hooks.slack.com/services/",
+        "/api/webhooks/",
+        "/receiver/v1/http/",
+        "/receiver/v1/otlp/",
+        "/receiver/v1/trace/",
+        "/v1/input/",
+    ];
+    for prefix in PREFIXES {
+        let mut done = 0;
+        for (at, _) in text.match_indices(prefix) {
+            let is_path = prefix.ends_with('/');
+            if at < done || (!is_path && text[..at].ends_with(char::is_alphanumeric)) {
+                continue;
+            }
+            let start = if is_path { at + prefix.len() } else { at };
+            done = start + text[start..].bytes().take_while(is_token_byte).count();
+            if is_path || done - start >= 20 {
+                marks.add(start..done);
+            }
+        }
+    }
+}
+
+fn is_token_byte(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~+/=".contains(byte)
+}
+
 /// The word before a separator, and whether it stands in quotes.
-fn name_before(text: &str, at: usize) -> Option<(&str, bool)> {
+pub(super) fn name_before(text: &str, at: usize) -> Option<(&str, bool)> {
     let before = text[..at].trim_end_matches([' ', '\t']);
     let unquoted = before.trim_end_matches(['"', '\'', '\\']);
-    let length = unquoted
-        .bytes()
-        .rev()
-        .take(256)
-        .take_while(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(byte))
-        .count();
+    let length = unquoted.bytes().rev().take(256).take_while(is_name_byte).count();
     (length > 0).then(|| (&unquoted[unquoted.len() - length..], unquoted.len() < before.len()))
 }
 
-fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) {
+/// Masks the value that follows `start`, and returns where it ends.
+pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> usize {
     let rest = &text[start..];
     let value = rest.trim_start_matches([' ', '\t']);
     let at = text.len() - value.len();
     for fence in ["\"\"\"", "'''"] {
         if let Some(inside) = value.strip_prefix(fence) {
             let length = inside.find(fence).unwrap_or(inside.len());
-            return marks.add(at + 3..at + 3 + length);
+            marks.add(at + 3..at + 3 + length);
+            return at + 3 + length;
         }
     }
     // Quotes inside of a quoted text carry backslashes: they end at the next quote with as many.
@@ -62,8 +155,15 @@ fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) {
             let line = &text[inside..line_end(text, inside)];
             inside..inside + line.find(fence).unwrap_or(line.len())
         }
+        // ODBC quotes a value in braces.
+        Some(b'{') if text[..at].ends_with('=') => {
+            at + escapes + 1
+                ..at + value[escapes + 1..]
+                    .find(['{', '}', '\n'])
+                    .map_or(value.len(), |end| escapes + 1 + end)
+        }
         // A collection: its own keys and scalars are read where it is.
-        Some(b'{' | b'[' | b'(') => return,
+        Some(b'{' | b'[' | b'(') => return at,
         _ => {
             let end = value
                 .find(|c: char| c.is_whitespace() || "&;,\"'`)}]<>|\\".contains(c))
@@ -72,8 +172,9 @@ fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) {
         }
     };
     if !names::is_harmless_value(text[place.clone()].trim()) {
-        marks.add(place);
+        marks.add(place.clone());
     }
+    place.end
 }
 
 /// `scheme://user:password@host`.
@@ -85,7 +186,13 @@ fn urls(text: &str, marks: &mut Marks<'_>) {
         let rest = &rest[..rest.find("://").unwrap_or(rest.len())];
         let length = rest.find(|c: char| c.is_whitespace() || "\"'<>`".contains(c)).unwrap_or(rest.len());
         let Some(end) = rest[..length].rfind('@') else { continue };
-        let Some(colon) = rest[..end].find(':') else { continue };
+        let Some(colon) = rest[..end].find(':') else {
+            // A token in place of the user name, as in a Sentry DSN.
+            if end >= 16 && !rest[..end].contains(['/', '?']) {
+                marks.add(start..start + end);
+            }
+            continue;
+        };
         let password = &rest[colon + 1..end];
         // A port and a path that has an @ in it: host:8080/path@2
         let port = password.split('/').next().unwrap_or_default();
@@ -97,21 +204,16 @@ fn urls(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// `Bearer abc…`, however it is spelt.
+/// `Bearer abc…` and `Basic dXNl…`, in any case.
 fn bearers(text: &str, marks: &mut Marks<'_>) {
-    let bytes = text.as_bytes();
-    let word = b"bearer ";
-    for at in 0..bytes.len().saturating_sub(word.len()) {
-        if !bytes[at..at + word.len()].eq_ignore_ascii_case(word)
-            || (at > 0 && bytes[at - 1].is_ascii_alphanumeric())
-        {
-            continue;
-        }
-        let start = at + word.len();
-        let is_token = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(byte);
-        let length = bytes[start..].iter().take_while(is_token).count();
-        if length >= 8 {
-            marks.add(start..start + length);
+    let lower = text.to_ascii_lowercase();
+    for (at, scheme) in lower.match_indices("bearer ").chain(lower.match_indices("basic ")) {
+        let start = at + scheme.len();
+        let end = start + text[start..].bytes().take_while(is_token_byte).count();
+        let is_word =
+            scheme == "basic " && text[start..end].bytes().skip(1).all(|byte| !byte.is_ascii_uppercase());
+        if end - start >= 8 && !is_word && !text[..at].ends_with(|c: char| c.is_ascii_alphanumeric()) {
+            marks.add(start..end);
         }
     }
 }

@@ -39,6 +39,19 @@ pub(super) enum Around {
     Pairs,
     /// One map of such a list.
     Item,
+    /// A map in which a bare `key` is a credential.
+    KeyHolder,
+}
+
+impl Around {
+    /// What the collection under this key is.
+    pub(super) fn of_key(key: &str) -> Self {
+        match key {
+            key if names::holds_headers(key) => Self::Pairs,
+            key if names::holds_key(key) => Self::KeyHolder,
+            _ => Self::Nothing,
+        }
+    }
 }
 
 /// The number of no frame: what it holds is the caller's.
@@ -78,7 +91,7 @@ impl Frame {
     /// What a collection in this one is.
     fn around_inner(&self, text: &str, is_map: bool) -> Around {
         match &self.key {
-            Some(key) if names::holds_headers(&text[key.clone()]) => Around::Pairs,
+            Some(key) => Around::of_key(&text[key.clone()]),
             None if self.around == Around::Pairs && !self.is_map && is_map => Around::Item,
             _ => Around::Nothing,
         }
@@ -181,6 +194,7 @@ impl Flow<'_, '_, '_> {
         Some(match (frame.sink, names::secrecy(key)) {
             (Sink::Mask, _) | (_, Secrecy::All) => Sink::Mask,
             (_, Secrecy::Scalar) if scalar => Sink::Mask,
+            _ if frame.around == Around::KeyHolder && key.eq_ignore_ascii_case("key") => Sink::Mask,
             (Sink::Show, _) if frame.around == Around::Pairs && !names::is_harmless_header(key) => Sink::Mask,
             _ if names::is_named_by_neighbour(key) => Sink::Hold(self.frames.len() - 1),
             (Sink::Show, _) if frame.around == Around::Item && is_unknown(frame, key) => {

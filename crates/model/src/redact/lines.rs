@@ -25,6 +25,8 @@ enum Sink {
 struct Below {
     /// Whether its keys, or the names in its items, are those of headers or variables.
     pairs: bool,
+    /// Whether a bare `key` in it is a credential.
+    holds_key: bool,
     /// The key's column: deeper lines belong to the value.
     column: usize,
     sink: Sink,
@@ -56,8 +58,9 @@ struct Item {
     unnamed: Vec<Range<usize>>,
 }
 
-pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
-    let mut lines = Lines { text, marks, mappings: Vec::new(), below: Vec::new(), explicit: None };
+pub(super) fn scan(text: &str, is_message: bool, marks: &mut Marks<'_>) {
+    let mut lines =
+        Lines { text, is_message, marks, mappings: Vec::new(), below: Vec::new(), explicit: None };
     let mut at = 0;
     while at < text.len() {
         at = lines.line(at);
@@ -67,6 +70,8 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
 
 struct Lines<'t, 'm, 'x> {
     text: &'t str,
+    /// Whether the text is prose, in which only a single word before a colon is a key.
+    is_message: bool,
     marks: &'m mut Marks<'x>,
     /// Open mappings, their columns growing.
     mappings: Vec<Mapping>,
@@ -87,6 +92,11 @@ impl Lines<'_, '_, '_> {
             return end + 1;
         }
         let (mut at, mut is_item) = (start + column, false);
+        // An outdented comment does not end the value that it interrupts.
+        let is_outdented = self.below.iter().any(|below| below.column >= column && !below.text);
+        if content.starts_with('#') && is_outdented && !content.contains([':', '?']) {
+            return end + 1;
+        }
         if let Some(below) = self.below_of(column, content) {
             if below.names && below.text {
                 self.name(below.column, content.trim());
@@ -152,10 +162,13 @@ impl Lines<'_, '_, '_> {
     fn content(&mut self, at: usize, end: usize, column: usize, is_item: bool) -> usize {
         let (sink, pairs) = self.around();
         if let Some((key, value)) = key(self.text, at, end) {
-            return self.pair(&self.text[key], value..end, column, is_item);
+            let name = &self.text[key];
+            let is_prose = self.is_message && (name.contains(' ') || name.contains("::"));
+            return self.pair(if is_prose { "" } else { name }, value..end, column, is_item);
         }
         match names::value_of_pair(&self.text[at..end]).filter(|_| pairs && sink == Sink::Show) {
             Some(place) => self.emit(at + place.start..at + place.end, Sink::Mask),
+            None if self.holds_key() => return self.value(at, end, sink, Around::KeyHolder),
             None if !pairs => return self.value(at, end, sink, Around::Nothing),
             None if is_item && self.text[at..].starts_with('{') => {
                 return self.value(at, end, sink, Around::Item);
@@ -168,6 +181,10 @@ impl Lines<'_, '_, '_> {
     /// What the value that a line belongs to says of it: what happens to it, and whether it is one of headers.
     fn around(&self) -> (Sink, bool) {
         self.below.last().map_or((Sink::Show, false), |below| (below.sink, below.pairs))
+    }
+
+    fn holds_key(&self) -> bool {
+        self.below.last().is_some_and(|below| below.holds_key)
     }
 
     /// Reads a key's value, which begins on this line.
@@ -186,6 +203,7 @@ impl Lines<'_, '_, '_> {
         let own = match (sink, names::secrecy(name)) {
             (Sink::Mask, _) | (_, Secrecy::All) => Sink::Mask,
             (_, Secrecy::Scalar) if scalar => Sink::Mask,
+            _ if self.holds_key() && name.eq_ignore_ascii_case("key") => Sink::Mask,
             (Sink::Show, _) if is_unknown && item.is_none() => Sink::Mask,
             _ if names::is_named_by_neighbour(name) => Sink::Hold(column),
             (Sink::Show, _) if is_unknown && item.is_some_and(|item| !item.named) => Sink::Unnamed(column),
@@ -194,11 +212,18 @@ impl Lines<'_, '_, '_> {
         let block = content.starts_with(['|', '>']);
         let plain = scalar && !block && !content.starts_with(['"', '\'']);
         let pairs = (block || !scalar) && names::holds_headers(name);
-        self.below.push(Below { column, pairs, sink: own, text: block || plain, names });
+        self.below.push(Below {
+            column,
+            pairs,
+            holds_key: names::holds_key(name),
+            sink: own,
+            text: block || plain,
+            names,
+        });
         if block || content.is_empty() {
             return value.end;
         }
-        self.value(at, value.end, own, if pairs { Around::Pairs } else { Around::Nothing })
+        self.value(at, value.end, own, Around::of_key(name))
     }
 
     /// A key stands at this column: of a mapping that is open, or of a new one.

@@ -28,10 +28,95 @@ const PARTS: &[&str] = &[
     "cookie",
     "connectionstring",
     "bearer",
+    "instrumentationkey",
+    "appkey",
+    "communitystring",
+    "jaasconfig",
 ];
 
 /// Whole names.
-const WHOLE: &[&str] = &["pass", "pwd", "psk", "auth", "dsn", "xhoneycombteam", "ddapikey"];
+const WHOLE: &[&str] = &[
+    "auth",
+    "basicauth",
+    "xhoneycombteam",
+    "datasource",
+    "datasourcename",
+    "connstr",
+    "connstring",
+    "userinfo",
+    "nkey",
+    "seed",
+    "sig",
+];
+
+/// Last words of names: `db_pass` is a secret, `bypass` is not.
+const LAST_WORDS: &[&str] =
+    &["pass", "pwd", "pw", "psk", "dsn", "community", "jwt", "sas", "signature", "salt"];
+
+/// Words before `key` that make it a lookup key. Any other `…_key` is taken for a credential.
+const LOOKUP_KEYS: &[&str] = &[
+    "attribute",
+    "attr",
+    "body",
+    "by",
+    "cache",
+    "context",
+    "dimension",
+    "event",
+    "field",
+    "from",
+    "group",
+    "id",
+    "index",
+    "label",
+    "level",
+    "log",
+    "map",
+    "message",
+    "metadata",
+    "metric",
+    "name",
+    "object",
+    "partition",
+    "path",
+    "public",
+    "record",
+    "resource",
+    "routing",
+    "row",
+    "severity",
+    "shard",
+    "sharding",
+    "sort",
+    "source",
+    "span",
+    "tag",
+    "target",
+    "time",
+    "timestamp",
+    "to",
+    "topic",
+    "trace",
+    "type",
+    "value",
+];
+
+/// Sections in which a bare `key` is a credential, as in the Datadog exporter's `api`.
+const KEY_HOLDERS: &[&str] = &[
+    "api",
+    "access",
+    "account",
+    "app",
+    "auth",
+    "authentication",
+    "client",
+    "encryption",
+    "hmac",
+    "license",
+    "signing",
+    "ssl",
+    "tls",
+];
 
 /// Ends of names that say where a secret is, or something about it, and not what it is.
 const HARMLESS_ENDS: &[&str] = &[
@@ -141,18 +226,47 @@ pub fn secrecy(name: &str) -> Secrecy {
     if name.len() > 256 {
         return Secrecy::None;
     }
-    let mut plain = plain(name);
-    if WHOLE.contains(&plain.as_str()) {
+    let plain = plain(name);
+    let is_otel_headers = plain.starts_with("otel") && plain.ends_with("headers");
+    if WHOLE.contains(&plain.as_str()) || is_otel_headers || plain.ends_with("webhookurl") {
         return Secrecy::Scalar;
     }
     if HARMLESS_ENDS.iter().any(|end| plain.ends_with(end)) {
         return Secrecy::None;
     }
-    // "max_tokens" counts, "tokens" are secrets.
-    if plain.starts_with("max") || plain.starts_with("min") {
-        plain.clear();
+    let words = words(name);
+    match words.split_whitespace().collect::<Vec<_>>()[..] {
+        // "max_tokens" counts, "tokens" are secrets.
+        ["max" | "min" | "maximum" | "minimum", ..] => Secrecy::None,
+        _ if PARTS.iter().any(|part| plain.contains(part)) => Secrecy::All,
+        [.., last] if LAST_WORDS.contains(&last) => Secrecy::Scalar,
+        [.., kind, "key"] if !LOOKUP_KEYS.contains(&kind) => Secrecy::Scalar,
+        _ => Secrecy::None,
     }
-    if PARTS.iter().any(|part| plain.contains(part)) { Secrecy::All } else { Secrecy::None }
+}
+
+/// Like [`secrecy`], for a key directly under `parent`.
+pub fn secrecy_under(parent: &str, name: &str) -> Secrecy {
+    if name.eq_ignore_ascii_case("key") && holds_key(parent) { Secrecy::All } else { secrecy(name) }
+}
+
+/// Whether a bare `key` directly under this key is a credential.
+pub(super) fn holds_key(parent: &str) -> bool {
+    let last = parent.rsplit([':', '.', '_']).next().unwrap_or(parent);
+    KEY_HOLDERS.iter().any(|holder| last.eq_ignore_ascii_case(holder))
+}
+
+/// The words of a snake_case, kebab-case or camelCase name, in lower case and separated by spaces.
+fn words(name: &str) -> String {
+    let (mut words, mut previous) = (String::new(), ' ');
+    for c in name.chars() {
+        if c.is_ascii_uppercase() && previous.is_ascii_lowercase() {
+            words.push(' ');
+        }
+        words.push(if c.is_alphanumeric() { c.to_ascii_lowercase() } else { ' ' });
+        previous = c;
+    }
+    words
 }
 
 /// A name without separators and in lower case.
@@ -198,7 +312,7 @@ pub(super) fn names_its_neighbour(key: &str) -> bool {
 
 /// Whether the value under this key is what its neighbour names: `value: x`.
 pub(super) fn is_named_by_neighbour(key: &str) -> bool {
-    ["value", "values", "val", "header_value", "headerValue", "default"]
+    ["value", "values", "val", "header_value", "headerValue", "default", "default_value"]
         .iter()
         .any(|word| key.eq_ignore_ascii_case(word))
 }

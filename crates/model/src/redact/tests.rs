@@ -7,6 +7,11 @@ use super::*;
 /// Masks `text`, in which secrets are written between `«` and `»`, and expects exactly those to be masked.
 #[track_caller]
 fn check(text: &str) {
+    check_with(|text| redact(text).text, text);
+}
+
+#[track_caller]
+fn check_with(mask: fn(&str) -> String, text: &str) {
     let input = text.replace(['«', '»'], "");
     let mut expected = String::new();
     let mut rest = text;
@@ -17,8 +22,8 @@ fn check(text: &str) {
         rest = after;
     }
     expected += rest;
-    assert_eq!(redact(&input).text, expected);
-    assert_eq!(redact(&expected).text, expected, "masking twice changes nothing");
+    assert_eq!(mask(&input), expected);
+    assert_eq!(mask(&expected), expected, "masking twice changes nothing");
 }
 
 #[test]
@@ -188,6 +193,87 @@ fn s18_comments_tags_and_odd_layouts_hide_nothing() {
     check("password: true\ntoken: \"\"\nsecret: null\n");
 }
 
+#[test]
+fn credentials_of_collector_components_are_masked() {
+    check(
+        "datadog:\n  api:\n    site: datadoghq.eu\n# rotated yearly\n    key: «S»\n  other:\n    key: kept\n",
+    );
+    check("datadog: {api: {key: «S», site: kept}}\napi: {key: «S»}\ndatadog::api::key: «S»\n");
+    check(r#"{"datadog": {"api": {"key": "«S»"}}, "actions": [{"key": "kept"}]}"#);
+    for key in [
+        "datasource",
+        "instrumentation_key",
+        "community",
+        "application_key",
+        "service_account_key",
+        "client_certificate_key",
+        "hmacKey",
+        "Ocp-Apim-Subscription-Key",
+        "SENTRY_DSN",
+        "DB_PASS",
+        "MINIO_ROOT_PASSWORD",
+        "MAXMIND_LICENSE_KEY",
+        "webhook_url",
+        "jwt",
+        "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+    ] {
+        check(&format!("{key}: «S»\nflow: {{{key}: «S»}}\nlist:\n- name: {key}\n  value: «S»\n"));
+    }
+    check("routing_key: traceID\npartition_key: a\nbypass: b\nverbosity: basic\n");
+}
+
+#[test]
+fn credentials_inside_a_value_are_masked_in_files_and_messages() {
+    for text in [
+        "u:«S@x»@tcp(db:3306)/x",
+        "u:«S»@account/db",
+        "u/«S»@db:1521/x",
+        "postgres://u:«S»@db",
+        "Server=db;Pwd={«a;b»};Uid=u",
+        "InstrumentationKey=«S»;IngestionEndpoint=https://a.example",
+        "OTEL_EXPORTER_OTLP_HEADERS=«k=S,other=Splunk T»",
+        "https://«0123456789abcdef»@sentry.example/1",
+        "https://a.example/c?sv=1&sig=«S»&key=«T»",
+        "https://a.example/receiver/v1/http/«S»",
+        "run --password «S» --verbose",
+        "Basic «dXNlcjpwYXNz» for basic authentication",
+        "«eyJhbGciOiJub25lIn0.e30.c2ln»",
+        "app:1@sha256:ab me@a.example a.example/otelcol@v1.2.0/run.go:7",
+    ] {
+        check(&format!("setting: {text}\n"));
+        check_with(redact_message, &format!("cannot start: cannot use \"{text}\": refused"));
+    }
+}
+
+#[test]
+fn a_message_loses_its_secrets_and_keeps_its_cause() {
+    for text in [
+        "failed to refresh token: connection refused",
+        "extensions::bearertokenauth: no bearer token provided",
+        "cannot load: bad password: «hunter2» in line 3",
+        "got map[api:map[key:«S»] community:«T» port:161]",
+        "cannot parse api: {site: a, key: «S»}",
+        "sent Authorization: Splunk «abc-123»",
+    ] {
+        check_with(redact_message, text);
+    }
+}
+
+#[test]
+fn secret_references_stay_visible() {
+    let text = "password: ${secret:A}\nauthorization: \"Bearer ${secret:A}\"\nurl: pg://u:${secret:A}@db?token=${secret:A}\n";
+    check(text);
+    check_with(redact_message, text);
+    check("password: «${secret:A}-literal»\n");
+}
+
+#[test]
+fn abbreviating_keeps_head_and_tail_within_the_limit() {
+    let short = abbreviate(&format!("head {} tail", "é".repeat(4000)), 100);
+    assert!(short.len() <= 100 && short.starts_with("head é") && short.ends_with("é tail"), "{short}");
+    assert_eq!(abbreviate(&short, 100), short);
+}
+
 /// A document as a generator makes it.
 #[derive(Debug, Clone)]
 enum Node {
@@ -333,6 +419,7 @@ proptest! {
         let once = redact(&text).text;
         prop_assert_eq!(text.lines().count(), once.lines().count());
         redact(&once);
+redact_message(&text);
     }
 
     #[test]
@@ -360,11 +447,18 @@ fn s18_a_large_hostile_text_takes_linear_time() {
         "</token>",
         "<a value='x' ",
         "? token\n",
+        "token:",
+        "headers=a=",
+        "eyJ.",
+        "--",
+        "a:b@",
+        "pwd={",
         "headers: [{",
         "headers:\n - a: b\n",
     ] {
         let text = unit.repeat(100_000 / unit.len());
         // A reader that went back and forth would need minutes for this; no clock is needed to notice.
         redact(&text);
+        redact_message(&text);
     }
 }

@@ -75,7 +75,7 @@ pub(crate) struct AgentsList {
 /// `muster agents show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsShow {
-    /// The agent's instance_uid, or its beginning if that is unique
+    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     #[command(flatten)]

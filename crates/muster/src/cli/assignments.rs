@@ -27,8 +27,11 @@ pub(crate) enum AssignmentsVerb {
     /// Give a configuration to all agents of a selector, batch by batch
     Create(AssignmentsCreate),
     /// Bring an assignment's agents to another revision; an older one at once
-    #[command(visible_alias = "rollback")]
     SetRevision(AssignmentsSetRevision),
+    /// Roll an assignment back to an earlier revision, on all agents at once
+    Rollback(AssignmentsRollback),
+    /// Offer the current revision again to agents that failed to apply it and rolled themselves back
+    Retry(RolloutArgs),
     /// Change to whom an assignment applies, its priority, or the size of its batches; this is no rollout
     Set(AssignmentsSet),
     /// Stop a rollout until somebody resumes it
@@ -37,7 +40,7 @@ pub(crate) enum AssignmentsVerb {
     Resume(AssignmentsResume),
     /// End a rollout: who has the new revision keeps it, nobody else gets it
     Abort(AssignmentsAbort),
-    /// Remove an assignment; its agents run on with what they have, or with --clear are told to forget it
+    /// Remove an assignment; its agents run on with what they have, unless --clear stops them
     Rm(AssignmentsRm),
 }
 
@@ -148,11 +151,27 @@ pub(crate) struct AssignmentsCreate {
 /// `muster assignments set-revision`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsSetRevision {
+    #[command(flatten)]
+    pub(crate) rollout: RolloutArgs,
+    /// The revision's number
+    pub(crate) revision: u32,
+}
+
+/// `muster assignments rollback`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsRollback {
+    #[command(flatten)]
+    pub(crate) rollout: RolloutArgs,
+    /// The revision to go back to; defaults to the last fully rolled out one, or else the previous one
+    pub(crate) revision: Option<u32>,
+}
+
+/// What the commands that start a rollout of an existing assignment share.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutArgs {
     /// The assignment's id, or its configuration's name if that has only one
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// The revision's number
-    pub(crate) revision: u32,
     /// How much of the agents one batch releases; as the assignment says if absent, and all for an older revision
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
@@ -248,7 +267,7 @@ pub(crate) struct AssignmentsRm {
     /// The assignment's id, or its configuration's name if that has only one
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Tell the agents to forget the configuration
+    /// Send the agents an empty configuration. This stops supervised Collectors that have no local pipelines
     #[arg(long)]
     pub(crate) clear: bool,
     #[command(flatten)]

@@ -34,6 +34,44 @@ pub(crate) enum ConfigsVerb {
     Rm(ConfigsRm),
     /// Make a configuration of what an agent runs
     Import(ConfigsImport),
+    /// Manage the secrets that configurations reference as ${secret:NAME}
+    #[command(subcommand)]
+    Secrets(ConfigSecretsVerb),
+}
+
+/// `muster configs secrets`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigSecretsVerb {
+    /// List secrets and the configurations that use them; values are never shown
+    List {
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Create or rotate a secret; all agents that use it get the new value at once
+    Set {
+        /// The name in ${secret:NAME}
+        #[arg(add = names(Noun::ConfigSecret))]
+        name: String,
+        /// Read the value from this file instead of standard input or a prompt
+        #[arg(long, value_name = "FILE")]
+        from_file: Option<PathBuf>,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Remove a secret that no configuration uses
+    Rm {
+        /// The secret's name
+        #[arg(add = names(Noun::ConfigSecret))]
+        name: String,
+        #[command(flatten)]
+        consent: super::Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
 }
 
 /// `muster configs list`.
@@ -157,7 +195,7 @@ pub(crate) struct ConfigsRm {
 pub(crate) struct ConfigsImport {
     /// The name of the new configuration
     pub(crate) name: String,
-    /// The agent's instance_uid, or its beginning if that is unique
+    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
     #[arg(long, value_name = "INSTANCE_UID", add = names(Noun::Agent))]
     pub(crate) from_agent: String,
     /// Why; the history shows it

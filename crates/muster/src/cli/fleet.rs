@@ -20,7 +20,7 @@ pub(crate) struct Reach {
 /// `muster agents label`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsLabel {
-    /// The agent's instance_uid, or its beginning if that is unique
+    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     /// Labels to set (KEY=VALUE) and to remove (KEY-)
@@ -35,7 +35,7 @@ pub(crate) struct AgentsLabel {
 /// `muster agents override`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsOverride {
-    /// The agent's instance_uid, or its beginning if that is unique
+    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     /// The configuration's name
@@ -53,7 +53,7 @@ pub(crate) struct AgentsOverride {
 /// `muster agents unset`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsUnset {
-    /// The agent's instance_uid, or its beginning if that is unique
+    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     #[command(flatten)]

@@ -4,7 +4,7 @@ use api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary,
 use api::{Client, ClientError};
 
 use super::configs::known_config;
-use super::{history, labels, runtime};
+use super::{history, labels, reach, runtime};
 use crate::cli::{AgentsArgs, AgentsList, AgentsShow, AgentsVerb, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
@@ -29,6 +29,7 @@ pub(crate) fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
 
 async fn list(args: AgentsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
+    reach::warn_of_pattern(args.selector.as_deref().unwrap_or_default());
     if !args.watch {
         let page = fetch(&client, &args).await?;
         return print(&args, &page);
@@ -145,34 +146,35 @@ async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &agent, || page(&agent), || vec![uid.clone()])
 }
 
-/// Completes the beginning of an instance_uid, or finds the one agent of this name.
+/// Resolves an agent's name, its host name, or a prefix of its instance_uid.
 pub(super) async fn whole_uid(client: &Client, text: &str) -> Result<String, Failure> {
-    if text.len() == 36 {
-        return Ok(text.to_lowercase());
+    let prefix = text.to_lowercase();
+    if text.len() == 36 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
+        return Ok(prefix);
     }
-    let query = AgentQuery {
-        q: Some(text.to_owned()),
-        replaced: Some(true),
-        limit: Some(PAGE),
-        ..Default::default()
+    let query = AgentQuery { q: Some(text.to_owned()), replaced: Some(true), ..Default::default() };
+    let agents = every_agent(client, query, u32::MAX).await?.items;
+    // An exact name wins over a prefix: the host `db1` is also valid hexadecimal.
+    let rank = |agent: &AgentSummary| {
+        let is_host = agent.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(text));
+        let is_name = agent.name.as_deref() == Some(text);
+        match is_name || is_host {
+            true => Some((u8::from(!is_name), agent.replaced_by.is_some())),
+            false => agent.instance_uid.starts_with(&prefix).then_some((2, false)),
+        }
     };
-    let page = client.agents(&query).await?;
-    let start = text.to_lowercase();
-    let mut found = page.items.iter().filter(|agent| agent.instance_uid.starts_with(&start));
-    let mut named = page.items.iter().filter(|agent| agent.name.as_deref() == Some(text));
-    match (found.next(), found.next()) {
-        (Some(agent), None) => Ok(agent.instance_uid.clone()),
-        (None, _) => match (named.next(), named.next()) {
-            (Some(agent), None) => Ok(agent.instance_uid.clone()),
-            (None, _) => Err(Failure::new(
-                Kind::NotFound,
-                format!("no instance_uid begins with {text:?}, and no agent is called so"),
-            )),
-            (Some(_), Some(_)) => Err(Failure::usage(format!("several agents are called {text:?}"))
-                .hint("Give the instance_uid; muster agents list shows them.")),
-        },
-        (Some(_), Some(_)) => Err(Failure::usage(format!("several instance_uids begin with {text:?}"))
-            .hint("Give more of it; muster agents list -o name shows them.")),
+    let Some(best) = agents.iter().filter_map(rank).min() else {
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!(
+                "agent {text:?} not found by name or host, and no instance_uid begins with it; see `muster agents list`"
+            ),
+        ));
+    };
+    match agents.iter().filter(|agent| rank(agent) == Some(best)).collect::<Vec<_>>()[..] {
+        [agent] => Ok(agent.instance_uid.clone()),
+        ref several => Err(Failure::usage(format!("{} agents match {text:?}", several.len()))
+            .hint(format!("Give the instance_uid; see `muster agents list -q {}`.", safe(text)))),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `muster assignments create|set-revision|set`: who gets what from now on. Each shows whom it reaches before anything is
+//! `muster assignments create|set-revision|rollback|retry|set`: who gets what from now on. Each shows whom it reaches before anything is
 //! changed, and says so when that is nobody.
 
 use api::Client;
@@ -11,7 +11,7 @@ use super::configs::difference;
 use super::consent::agree_as;
 use super::reach::{self, selector_text};
 use super::rollout::{self, finish};
-use crate::cli::{AssignmentsCreate, AssignmentsSet, AssignmentsSetRevision, Global};
+use crate::cli::{AssignmentsCreate, AssignmentsSet, Global, RolloutArgs};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, safe};
@@ -49,32 +49,59 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
     finish(&client, args.output.format, "created", made, limit).await
 }
 
-pub(super) async fn set_revision(args: AssignmentsSetRevision, global: &Global) -> Result<(), Failure> {
+/// The revision that a rollout goes to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    Number(u32),
+    Previous,
+    Current,
+}
+
+impl Goal {
+    fn resolve(self, one: &Assignment) -> Result<u32, Failure> {
+        match self {
+            Self::Number(number) => Ok(number),
+            Self::Current => Ok(one.revision),
+            Self::Previous if one.revision <= 1 => {
+                let text = format!("assignment {} is at revision 1; there is no earlier revision", one.id);
+                Err(Failure::new(Kind::Conflict, text)
+                    .hint(format!("To remove it: muster assignments rm {}", one.id)))
+            }
+            Self::Previous => Ok(one.settled_revision.unwrap_or(u32::MAX).min(one.revision - 1)),
+        }
+    }
+}
+
+pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = rollout::limit(&args.waiting)?;
     let one = changeable(find(&client, &args.id).await?.value)?;
-    let from = one.revision;
+    let (from, revision) = (one.revision, goal.resolve(&one)?);
     // The server goes back all at once unless told otherwise.
-    let is_back = args.revision < from;
-    let percent = args.batch_percent.or(is_back.then_some(100)).unwrap_or(one.batch_percent);
-    let asked =
-        PreviewRequest { revision: Some(args.revision), batch_percent: Some(percent), ..as_it_is(&one) };
+    let is_back = revision < from;
+    let default = match goal {
+        Goal::Current => client.assignment_status(&one.id).await?.rollout_batch_percent,
+        _ => is_back.then_some(100),
+    };
+    let percent = args.batch_percent.or(default).unwrap_or(one.batch_percent);
+    let asked = PreviewRequest { revision: Some(revision), batch_percent: Some(percent), ..as_it_is(&one) };
     let preview = looked_at(&client, &asked).await?;
-    let diff =
-        client.diff_revisions(&one.config, DiffQuery { from: Some(from), to: Some(args.revision) }).await?;
-    let question = format!(
-        "{} assignment {} ({}) from revision {from} to {}.\n{}\n\n{}",
-        if is_back { "Roll back" } else { "Bring" },
-        one.id,
-        safe(&one.config),
-        args.revision,
-        difference(&diff),
-        plan(&preview)
-    );
+    let subject = format!("assignment {} ({})", one.id, safe(&one.config));
+    let head = if goal == Goal::Current {
+        format!(
+            "Retry {subject}: offer revision {revision} again to failed agents that rolled themselves back."
+        )
+    } else {
+        let diff =
+            client.diff_revisions(&one.config, DiffQuery { from: Some(from), to: Some(revision) }).await?;
+        let verb = if is_back { "Roll back" } else { "Bring" };
+        format!("{verb} {subject} from revision {from} to {revision}.\n{}", difference(&diff))
+    };
+    let question = format!("{head}\n\n{}", plan(&preview));
     if !agree_as(args.consent, args.output.format, &preview, &question)? {
         return Ok(());
     }
-    let set = SetRevision { revision: args.revision, batch_percent: Some(percent) };
+    let set = SetRevision { revision, batch_percent: Some(percent) };
     // Not for one version only: a rollout that moves changes it with each batch, and a roll back must not wait.
     let changed = client.set_revision(&one.id, None, &set).await?;
     let what = format!("is {}", changed.state);
@@ -107,10 +134,14 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
     let client = client(&args.connection, global)?;
     let answer = find(&client, &args.id).await?;
     let (tag, one) = (answer.tag, changeable(answer.value)?);
+    let in_effect =
+        client.assignment_status(&one.id).await?.rollout_batch_percent.unwrap_or(one.batch_percent);
     let patch = AssignmentPatch {
         selector: selector.filter(|text| !is_same(text, &one.selector)),
         priority: args.priority.filter(|priority| *priority != one.priority),
-        batch_percent: args.batch_percent.filter(|percent| *percent != one.batch_percent),
+        batch_percent: args
+            .batch_percent
+            .filter(|percent| *percent != one.batch_percent || *percent != in_effect),
     };
     if patch == AssignmentPatch::default() {
         return finish(&client, args.output.format, "unchanged", one, None).await;

@@ -1,11 +1,12 @@
 //! `muster assignments`: look at them. Changing them is [`super::assign`], stopping rollouts [`super::steer`].
 
 use api::assignments::{
-    AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentQuery, Preview,
-    PreviewRequest, Progress,
+    AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentQuery, AssignmentStatus,
+    AssignmentStatusPage, Preview, PreviewRequest, Progress,
 };
 use api::{Answer, Client};
 
+use super::assign::Goal;
 use super::configs::known_config;
 use super::reach::{self, selector_text};
 use super::{assign, rollout, runtime, steer};
@@ -29,7 +30,14 @@ pub(crate) fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), 
         AssignmentsVerb::Agents(args) => runtime.block_on(agents(args, global)),
         AssignmentsVerb::Preview(args) => runtime.block_on(preview(args, global)),
         AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, global)),
-        AssignmentsVerb::SetRevision(args) => runtime.block_on(assign::set_revision(args, global)),
+        AssignmentsVerb::SetRevision(args) => {
+            runtime.block_on(assign::set_revision(args.rollout, Goal::Number(args.revision), global))
+        }
+        AssignmentsVerb::Rollback(args) => {
+            let goal = args.revision.map_or(Goal::Previous, Goal::Number);
+            runtime.block_on(assign::set_revision(args.rollout, goal, global))
+        }
+        AssignmentsVerb::Retry(args) => runtime.block_on(assign::set_revision(args, Goal::Current, global)),
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
         AssignmentsVerb::Pause(args) => runtime.block_on(steer::pause(args, global)),
         AssignmentsVerb::Resume(args) => runtime.block_on(steer::resume(args, global)),
@@ -76,13 +84,13 @@ pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignmen
     }
 }
 
-async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentPage, Failure> {
+async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentStatusPage, Failure> {
     let (config, state) = (args.config.clone(), args.state.clone());
     let mut query = AssignmentQuery { config, state, limit: Some(PAGE), cursor: None };
-    let mut all = client.assignments(&query).await?;
+    let mut all = client.assignment_statuses(&query).await?;
     while all.next_cursor.is_some() {
         query.cursor = all.next_cursor.take();
-        let page = client.assignments(&query).await?;
+        let page = client.assignment_statuses(&query).await?;
         all.items.extend(page.items);
         all.next_cursor = page.next_cursor;
     }
@@ -92,7 +100,7 @@ async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentPage
     Ok(all)
 }
 
-fn print(args: &AssignmentsList, page: &AssignmentPage) -> Result<(), Failure> {
+fn print(args: &AssignmentsList, page: &AssignmentStatusPage) -> Result<(), Failure> {
     let table = || {
         if page.items.is_empty() {
             return match (&args.config, &args.state) {
@@ -111,14 +119,14 @@ fn print(args: &AssignmentsList, page: &AssignmentPage) -> Result<(), Failure> {
     output::value(args.output.format, page, table, names)
 }
 
-fn row(one: &Assignment) -> Vec<String> {
+fn row(one: &AssignmentStatus) -> Vec<String> {
     let Progress { eligible, applied, failed, offline, .. } = one.progress;
     vec![
         one.id.clone(),
         safe(&one.config),
         one.revision.to_string(),
         one.state.clone(),
-        format!("{applied}/{eligible}"),
+        format!("{applied}/{eligible}{}", rollout::note(one.unhealthy, "unhealthy")),
         failed.to_string(),
         offline.to_string(),
         one.priority.to_string(),
@@ -127,12 +135,17 @@ fn row(one: &Assignment) -> Vec<String> {
 }
 
 async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
-    let one = find(&client(&args.connection, global)?, &args.id).await?.value;
+    let client = client(&args.connection, global)?;
+    let one = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
     output::value(args.output.format, &one, || page(&one), || vec![one.id.clone()])
 }
 
-fn page(one: &Assignment) -> String {
+fn page(one: &AssignmentStatus) -> String {
     let settled = one.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    let batches = match one.rollout_batch_percent.filter(|percent| *percent != one.batch_percent) {
+        Some(percent) => format!("{percent} % each in this rollout (default: {} %)", one.batch_percent),
+        None => format!("{} % each", one.batch_percent),
+    };
     let mut lines = vec![
         ("id", one.id.clone()),
         ("config", safe(&one.config)),
@@ -140,7 +153,7 @@ fn page(one: &Assignment) -> String {
         ("priority", one.priority.to_string()),
         ("state", one.state.clone()),
         ("revision", format!("{} (settled: {settled})", one.revision)),
-        ("batches", format!("{} % each", one.batch_percent)),
+        ("batches", batches),
         ("progress", rollout::progress(one)),
         ("created", format!("{} by {}", one.created_at, safe(&one.created_by))),
         ("updated", one.updated_at.clone()),

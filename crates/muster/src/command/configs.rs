@@ -9,7 +9,7 @@ use api::configs::{
 use super::agents::whole_uid;
 use super::consent::agree;
 use super::files::read_all;
-use super::{apply, runtime};
+use super::{apply, config_secrets, runtime};
 use crate::cli::{
     ConfigsArgs, ConfigsCheck, ConfigsDiff, ConfigsHistory, ConfigsImport, ConfigsList, ConfigsRm,
     ConfigsShow, ConfigsVerb, Global,
@@ -32,6 +32,7 @@ pub(crate) fn configs(args: ConfigsArgs, global: &Global) -> Result<(), Failure>
         ConfigsVerb::Check(args) => runtime.block_on(check(args, global)),
         ConfigsVerb::Diff(args) => runtime.block_on(diff(args, global)),
         ConfigsVerb::Rm(args) => runtime.block_on(rm(args, global)),
+        ConfigsVerb::Secrets(verb) => runtime.block_on(config_secrets::run(verb, global)),
         ConfigsVerb::Import(args) => runtime.block_on(import(args, global)),
     }
 }

@@ -23,7 +23,7 @@ pub(crate) use hosts::hosts;
 pub(crate) use logs::logs;
 pub(crate) use projects::projects;
 pub(crate) use registries::registries;
-pub(crate) use secrets::secrets;
+pub(crate) use secrets::{read_secret, secrets};
 pub(crate) use services::{ps, services};
 
 use crate::cli::Attending;

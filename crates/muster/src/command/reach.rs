@@ -5,7 +5,7 @@ use model::Selector;
 
 use crate::cli::Reach;
 use crate::failure::Failure;
-use crate::output::safe;
+use crate::output::{self, safe};
 
 /// The selector of a command that changes something; empty: every agent, which somebody said with `--all`.
 pub(super) fn selector(reach: &Reach) -> Result<String, Failure> {
@@ -26,8 +26,20 @@ pub(super) fn chosen(selector: Option<&str>, all: bool) -> Result<Option<String>
                 return Err(Failure::usage("--selector: it is empty, and would mean every agent")
                     .hint("If every agent is meant, say so with --all."));
             }
+            warn_of_pattern(text);
             Ok(Some(parsed.to_string()))
         }
+    }
+}
+
+/// Warns of `=~web`, `=web*` or `>1`. They parse, as literal text, and so silently match nothing.
+pub(super) fn warn_of_pattern(selector: &str) {
+    let mut unquoted = selector.split(['"', '\'']).step_by(2).flat_map(str::chars);
+    if let Some(mark) = unquoted.find(|c| "~*?^|<>".contains(*c)) {
+        output::warning(&format!(
+            "{mark:?} is matched literally: selectors have no patterns or comparisons. Use key=value, key!=value, \
+             key in (a,b), key or !key; to search by substring, use muster agents list -q TEXT"
+        ));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::assignments::{Assignment, Pause, Progress};
+use api::assignments::{Assignment, AssignmentStatus, Pause, Progress};
 use api::{Client, ClientError};
 use tokio::time::Instant;
 
@@ -30,13 +30,32 @@ pub(super) fn duration(flag: &str, text: &str) -> Result<Duration, Failure> {
 }
 
 /// How far a rollout is, in one line.
-pub(super) fn progress(one: &Assignment) -> String {
-    let Progress { eligible, released, applied, applying, failed, waiting, offline, .. } = one.progress;
+pub(super) fn progress(one: &AssignmentStatus) -> String {
+    let Progress {
+        eligible,
+        released,
+        applied,
+        applying,
+        failed,
+        waiting,
+        offline,
+        incapable,
+        outranked,
+        ..
+    } = one.progress;
     format!(
-        "{applied} of {eligible} agents applied revision {}, {released} released, {applying} applying, {failed} failed, \
-         {waiting} waiting, {offline} offline",
-        one.revision
+        "{applied} of {eligible} agents applied revision {}{}, {released} released, {applying} applying, {failed} failed, \
+         {waiting} waiting, {offline} offline{}{}",
+        one.revision,
+        note(one.unhealthy, "unhealthy"),
+        note(incapable, "not configurable"),
+        note(outranked, "in a higher-priority assignment"),
     )
+}
+
+/// A count in parentheses; nothing for 0.
+pub(super) fn note(count: u64, what: &str) -> String {
+    if count == 0 { String::new() } else { format!(" ({count} {what})") }
 }
 
 /// Why a rollout waits, in one line.
@@ -61,13 +80,16 @@ pub(super) async fn finish(
     one: Assignment,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
+    // The change is made, so a failure to read the details must not fail the command.
+    let mut status = client.assignment_status(&one.id).await.unwrap_or_default();
+    status.assignment = one;
     let (one, what, end) = match limit {
         Some(limit) => {
-            let (one, end) = until_over(client, one, Instant::now() + limit).await?;
+            let (one, end) = until_over(client, status, Instant::now() + limit).await?;
             let what = format!("is {}", one.state);
             (one, what, end)
         }
-        None => (one, what.to_owned(), Ok(())),
+        None => (status, what.to_owned(), Ok(())),
     };
     let table = || format!("assignment/{} {what}: {}", one.id, progress(&one));
     output::value(format, &one, table, || vec![one.id.clone()])?;
@@ -77,11 +99,11 @@ pub(super) async fn finish(
 /// Looks until the rollout is over or the time is; the last state that was seen, and how that ends the command.
 async fn until_over(
     client: &Client,
-    mut one: Assignment,
+    mut one: AssignmentStatus,
     until: Instant,
-) -> Result<(Assignment, Result<(), Failure>), Failure> {
+) -> Result<(AssignmentStatus, Result<(), Failure>), Failure> {
     let mut shown = Shown::new();
-    let line = |one: &Assignment| format!("assignment/{} {}: {}", one.id, one.state, progress(one));
+    let line = |one: &AssignmentStatus| format!("assignment/{} {}: {}", one.id, one.state, progress(one));
     shown.show(&line(&one));
     loop {
         if let Some(end) = ended(&one) {
@@ -93,9 +115,9 @@ async fn until_over(
             return Ok((one, Err(failure)));
         }
         tokio::time::sleep(LOOK).await;
-        match client.assignment(&one.id).await {
-            Ok(answer) => {
-                one = answer.value;
+        match client.assignment_status(&one.id).await {
+            Ok(status) => {
+                one = status;
                 shown.show(&line(&one));
             }
             // A server that is being restarted comes back, and the rollout with it.
@@ -113,7 +135,7 @@ fn ended(one: &Assignment) -> Option<Result<(), Failure>> {
             let why = one.pause.as_ref().map_or_else(String::new, pause_text);
             let failure = Failure::new(Kind::Partly, format!("the rollout is paused: {why}"));
             let hint = format!(
-                "muster assignments agents {} --state failed, then resume, abort or rollback",
+                "muster assignments agents {} --state failed, then retry, resume, abort or rollback",
                 one.id
             );
             Some(Err(failure.hint(hint)))

@@ -86,7 +86,7 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         only_when(one, &states, "without --clear the waiting for its agents ends")?;
     }
     let then = match args.clear {
-        true => "are offered the empty configuration",
+        true => "are offered the empty configuration, which stops supervised Collectors",
         false => {
             "get what the next assignment that matches them says, and without one run on with what they have"
         }

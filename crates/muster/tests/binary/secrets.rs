@@ -2,6 +2,7 @@
 
 use testkit::raw::Connection;
 
+use crate::configs::{FIRST, bad, good, json, run, with_agent, write};
 use crate::process::{Place, text};
 
 #[test]
@@ -36,4 +37,32 @@ fn no_token_and_no_password_is_ever_in_the_log() {
     for secret in [password.as_str(), &token, &made, &session, "wr0ng-passw0rd", "unknown-but-secret"] {
         assert!(!log.contains(secret), "{secret} is in the log: {log}");
     }
+}
+
+#[test]
+fn a_configuration_secret_is_managed_from_the_command_line_and_never_printed() {
+    let place = Place::new();
+    let (server, uid) = with_agent(&place);
+    write(&place, "otel.yaml", &FIRST.replace("grpc: null", "grpc: {endpoint: '${secret:KEY}'}"));
+    let apply = ["configs", "apply", "-f", "otel.yaml"];
+    assert!(run(&place, &apply).2.contains("muster configs secrets set KEY"));
+    let set = ["configs", "secrets", "set", "KEY", "--from-file", "value"];
+    for value in ["hunter2\n", "hunter2"] {
+        write(&place, "value", value);
+        assert_eq!(json(&place, &set)["version"], 1, "the final newline is not part of the value");
+    }
+    good(&place, &apply);
+    good(&place, &["assignments", "create", "otel", "--all", "--yes", "--wait"]);
+    for command in [&set[..], &["configs", "secrets", "list"], &["agents", "show", &uid], &["audit"]] {
+        let (code, out, err) = run(&place, &[command, &["--debug"]].concat());
+        let all = out + &err + &server.log();
+        assert!(code == 0 && !all.contains("hunter2") && !all.contains("aHVudGVyMg"), "{all}");
+    }
+    let rm = ["configs", "secrets", "rm", "KEY", "--yes"];
+    assert!(bad(&place, &rm, 1).contains("is used by otel"));
+    good(&place, &["assignments", "rm", "otel", "--yes"]);
+    good(&place, &["configs", "rm", "otel", "--yes"]);
+    good(&place, &rm);
+    bad(&place, &rm, 3);
+    server.stop();
 }

@@ -146,3 +146,45 @@ fn an_assignment_is_changed_with_a_plan_and_by_its_configurations_name() {
     bad(&place, &["assignments", "show", "999"], 3);
     server.stop();
 }
+
+#[test]
+fn an_agent_is_found_by_its_host_and_a_pattern_in_a_selector_gets_a_hint() {
+    let place = Place::new();
+    let (server, uid) = with_agent(&place);
+    let host = json(&place, &["agents", "list"])["items"][0]["host"].clone();
+    assert_eq!(json(&place, &["agents", "show", host.as_str().unwrap()])["instance_uid"], uid);
+    for (selector, is_hinted) in
+        [("host.name=~web", true), ("host.name=web*", true), ("a>1", true), ("a='~b'", false)]
+    {
+        let (code, _, err) = run(&place, &["agents", "list", "-l", selector]);
+        assert_eq!((code, err.contains("key in (a,b)")), (0, is_hinted), "{selector}: {err}");
+    }
+    server.stop();
+}
+
+#[test]
+fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
+    let place = Place::new();
+    let (server, _) = with_agent(&place);
+    for exporter in ["debug", "skipped", "nosuch"] {
+        write(&place, "otel.yaml", &FIRST.replace("debug", exporter));
+        good(&place, &["configs", "apply", "-f", "otel.yaml"]);
+    }
+    let made =
+        good(&place, &["assignments", "create", "otel", "--all", "--revision=1", "--batch=100", "--yes"]);
+    assert!(made.contains(" of 1 agents"), "{made}");
+    assert!(bad(&place, &["assignments", "rollback", "1"], 1).contains("no earlier revision"));
+    assert_eq!(run(&place, &["assignments", "set-revision", "1", "3", "--batch=10", "--yes", "--wait"]).0, 5);
+    assert_eq!(run(&place, &["assignments", "retry", "1", "--yes", "--wait"]).0, 5, "it still fails");
+    assert!(good(&place, &["assignments", "show", "1"]).contains(" 10 % each"));
+    assert_eq!(json(&place, &["assignments", "rollback", "1", "--yes", "--wait"])["revision"], 1);
+    server.stop();
+}
+
+#[test]
+fn rollback_has_its_own_usage_and_the_help_of_clear_says_that_it_stops_collectors() {
+    let place = Place::new();
+    assert!(run(&place, &["assignments", "rollback"]).2.contains("muster assignments rollback"));
+    let help = good(&place, &["assignments", "rm", "--help"]);
+    assert!(help.split_whitespace().collect::<Vec<_>>().join(" ").contains("stops supervised Collectors"));
+}

@@ -1,5 +1,6 @@
 //! The part of an agent's row that changes while it lives, and how a write changes it.
 
+use model::redact::{abbreviate, redact_message};
 use model::{RemoteConfigState, SessionEpoch, UnixMillis};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message as _};
@@ -44,7 +45,7 @@ impl RemoteConfigColumns {
         Some(Self {
             status: Some(number),
             hash: (!hash.is_empty()).then_some(hash),
-            error: cut(&error, MAX_ERROR).to_owned(),
+            error: abbreviate(&error, MAX_ERROR),
         })
     }
 }
@@ -104,7 +105,9 @@ impl Hot {
     fn take_health(&mut self, bytes: &[u8]) {
         let (healthy, status) = health_of(bytes);
         self.healthy = Some(healthy);
-        let status = cut(status, MAX_STATUS);
+        // A password that is cut in two could not be masked when it is shown.
+        let masked = (status.len() > MAX_STATUS).then(|| redact_message(status));
+        let status = cut(masked.as_deref().unwrap_or(status), MAX_STATUS);
         if self.health_status != status {
             status.clone_into(&mut self.health_status);
         }

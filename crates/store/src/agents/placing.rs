@@ -25,6 +25,8 @@ pub struct AssignmentCount {
     pub connected: bool,
     /// How many.
     pub agents: u64,
+    /// How many of them last reported that they are unhealthy.
+    pub unhealthy: u64,
 }
 
 impl Store {
@@ -33,7 +35,8 @@ impl Store {
         self.read(|reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT c.assignment_id, c.state, c.revision_id,
-                     a.owner_epoch = ?1 AND a.disconnected_at IS NULL AS connected, count(*)
+                     a.owner_epoch = ?1 AND a.disconnected_at IS NULL AS connected, count(*),
+                     count(CASE WHEN a.healthy = 0 THEN 1 END)
                  FROM agent_config c JOIN agent a ON a.id = c.agent_id
                  WHERE c.assignment_id IS NOT NULL AND a.replaced_by IS NULL
                  GROUP BY c.assignment_id, c.state, c.revision_id, connected",
@@ -45,6 +48,7 @@ impl Store {
                     revision: row.get::<_, Option<i64>>(2)?.map(RevisionId),
                     connected: row.get(3)?,
                     agents: unsigned(row.get(4)?),
+                    unhealthy: unsigned(row.get(5)?),
                 })
             })?;
             Ok(rows.collect::<Result<_, _>>()?)

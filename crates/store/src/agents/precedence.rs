@@ -1,11 +1,26 @@
-//! How many agents each assignment misses because a stronger one decides about them.
+//! How many agents each assignment matches, and how many of them it loses to a stronger one.
 
 use model::{AssignmentId, Selector};
+use opamp_proto::wire::AgentCapabilities as Bit;
 use rusqlite::Connection;
 
 use super::select::Selected;
 use crate::error::StoreError;
 use crate::store::Store;
+use crate::value::signed;
+
+/// The agents that an assignment's selector matches.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MatchCounts {
+    /// Configurable and connected.
+    pub connected: u64,
+    /// Configurable and not connected.
+    pub offline: u64,
+    /// Do not accept remote configuration.
+    pub incapable: u64,
+    /// Belong to a stronger assignment, and are in none of the other counts.
+    pub outranked: u64,
+}
 
 /// What is known of an agent's row number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,29 +28,25 @@ enum Row {
     /// No agent that counts: there is none, it was replaced, or it is pinned.
     Nobody,
     /// No assignment met so far matches it.
-    Free,
+    Free { capable: bool, connected: bool },
     /// One does.
     Taken,
 }
 
 impl Store {
-    /// For each assignment how many of the agents that it matches a stronger one decides about. The assignments come in
+    /// Counts the agents that each assignment matches. The assignments come in
     /// the order of their precedence, the strongest first. Replaced and pinned agents do not count. Takes about a
     /// millisecond for each hundred thousand agents that are matched.
-    pub async fn outranked_counts(
+    pub async fn match_counts(
         &self,
         assignments: Vec<(AssignmentId, Selector)>,
-    ) -> Result<Vec<(AssignmentId, u64)>, StoreError> {
-        // The strongest is outranked by nobody.
-        if let [alone] = &assignments[..] {
-            return Ok(vec![(alone.0, 0)]);
-        }
+    ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
         self.read(move |reader| {
             let transaction = reader.conn.unchecked_transaction()?;
-            let mut rows = rows(&transaction)?;
+            let mut rows = rows(&transaction, reader.epoch)?;
             assignments
                 .iter()
-                .map(|(id, selector)| Ok((*id, outranked(&Selected::of(&transaction, selector)?, &mut rows))))
+                .map(|(id, selector)| Ok((*id, claim(&Selected::of(&transaction, selector)?, &mut rows))))
                 .collect()
         })
         .await
@@ -43,29 +54,37 @@ impl Store {
 }
 
 /// Every row number up to the last agent's.
-fn rows(conn: &Connection) -> Result<Vec<Row>, StoreError> {
+fn rows(conn: &Connection, epoch: u64) -> Result<Vec<Row>, StoreError> {
     let mut statement = conn.prepare_cached(
-        "SELECT id FROM agent WHERE replaced_by IS NULL AND uid NOT IN (SELECT uid FROM agent_override)",
+        "SELECT id, (capabilities & ?1) <> 0, owner_epoch = ?2 AND disconnected_at IS NULL
+         FROM agent WHERE replaced_by IS NULL AND uid NOT IN (SELECT uid FROM agent_override)",
     )?;
-    let mut found = statement.query([])?;
+    let mut found = statement.query([Bit::AcceptsRemoteConfig as i64, signed(epoch)])?;
     let mut rows = Vec::new();
     while let Some(row) = found.next()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);
         if rows.len() <= at {
             rows.resize(at + 1, Row::Nobody);
         }
-        rows[at] = Row::Free;
+        rows[at] = Row::Free { capable: row.get(1)?, connected: row.get(2)? };
     }
     Ok(rows)
 }
 
-/// Takes the agents that are selected; how many of them were taken already.
-fn outranked(selected: &Selected, rows: &mut [Row]) -> u64 {
-    let mut count = 0;
+/// Takes the agents that are selected, and counts them.
+fn claim(selected: &Selected, rows: &mut [Row]) -> MatchCounts {
+    let mut count = MatchCounts::default();
     let mut take = |row: &mut Row| match *row {
         Row::Nobody => {}
-        Row::Free => *row = Row::Taken,
-        Row::Taken => count += 1,
+        Row::Free { capable, connected } => {
+            match (capable, connected) {
+                (false, _) => count.incapable += 1,
+                (true, true) => count.connected += 1,
+                (true, false) => count.offline += 1,
+            }
+            *row = Row::Taken;
+        }
+        Row::Taken => count.outranked += 1,
     };
     match selected {
         Selected::Only(ids) => {

@@ -29,6 +29,7 @@ fn new(config: &ConfigRow) -> Assignment {
         target: Some(config.latest.id),
         batch_percent: 10,
         batch_size: 3,
+        rollout_percent: 25,
         batches: 0,
         pause: None,
         created_by: "ada".into(),

@@ -16,6 +16,7 @@ const RELEASED: &[(u32, &str)] = &[
     (4, include_str!("../fixtures/schema-4.sql")),
     (5, include_str!("../fixtures/schema-5.sql")),
     (6, include_str!("../fixtures/schema-6.sql")),
+    (7, include_str!("../fixtures/schema-7.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
@@ -55,6 +56,18 @@ async fn agents_are_found_by_the_configuration_that_they_were_given_before_an_up
     assert_eq!(store.list_agents(query).await.unwrap().total, 1);
 }
 
+#[tokio::test]
+async fn secrets_rejections_and_rollout_batch_sizes_are_read_before_and_after_schema_7() {
+    for (version, percent, rows) in [(6, 10, 0), (7, 25, 1)] {
+        let directory = tempfile::tempdir().unwrap();
+        raw(directory.path()).execute_batch(RELEASED[version - 1].1).unwrap();
+        let store = open(directory.path());
+        assert_eq!(store.assignments().await.unwrap()[0].rollout_percent, percent);
+        assert_eq!(store.config_secrets().await.unwrap().len(), rows);
+        assert_eq!(store.rejections().await.unwrap().len(), rows);
+    }
+}
+
 /// The schema of this build is the newest fixture's: a change to a released migration would be lost on old files.
 #[test]
 fn a_new_file_has_the_schema_of_the_newest_fixture() {
@@ -86,7 +99,7 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, this build knows schemas up to 6: run muster 7.1.0 or newer, or go back \
+            "the database {} has schema 99, this build knows schemas up to 7: run muster 7.1.0 or newer, or go back \
              to the copy made before the upgrade: /b/old.db",
             path.display()
         )

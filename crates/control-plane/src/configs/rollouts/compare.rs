@@ -1,12 +1,9 @@
 //! Looks for drift: compares what agents report to run with what they were given.
 
-use bytes::Bytes;
-use model::config::drift;
 use opamp_proto::Part;
-use opamp_proto::wire::{EffectiveConfig, Message as _};
 
-use super::super::plan::Known;
 use super::Rollouts;
+use crate::opamp::scrub;
 
 /// Effective configurations that are compared in one turn: each takes a fraction of a millisecond, and nobody waits.
 const COMPARED: usize = 100;
@@ -21,8 +18,9 @@ impl Rollouts {
             let Some(revision) = self.configs.to_compare(&agent) else { continue };
             let Some(known) = plan.revision(revision).cloned() else { continue };
             let Ok(Some(effective)) = self.store.effective_config(uid).await else { continue };
-            let is_current = agent
-                .read(|session| session.part(Part::EffectiveConfig).is_some_and(|kept| kept.is(&effective)));
+            let reported = agent.read(|session| session.part(Part::EffectiveConfig).cloned());
+            let is_current =
+                reported.is_some_and(|reported| agent.data().is_stored_as(&reported, &effective));
             if !is_current {
                 if let Some(placed) = agent.data().placed().as_mut() {
                     placed.reports_anew = true;
@@ -30,16 +28,14 @@ impl Rollouts {
                 self.comparing.push_back(uid);
                 continue;
             }
-            let compare = move || drifts(&known, &effective);
+            let secrets = plan.secrets.clone();
+            let compare = move || {
+                let found =
+                    known.files.as_ref().and_then(|files| scrub::drift(&secrets.scrubber, files, effective));
+                found.is_some_and(|found| !found.is_empty())
+            };
             let drifted = tokio::task::spawn_blocking(compare).await.unwrap_or(false);
             self.configs.compared(&agent, revision, drifted);
         }
     }
-}
-
-/// Whether an agent that says that it runs a revision runs something else.
-fn drifts(known: &Known, effective: &Bytes) -> bool {
-    let effective = EffectiveConfig::decode(effective.clone()).ok().and_then(|config| config.config_map);
-    let found = known.files.as_ref().zip(effective).and_then(|(files, effective)| drift(files, &effective));
-    found.is_some_and(|found| !found.is_empty())
 }

@@ -1,6 +1,7 @@
 //! `muster secrets`: contents go in and never come out again.
 
 use std::io::{self, IsTerminal, Read};
+use std::path::Path;
 
 use api::Client;
 use api::services::{Secret, SetSecret};
@@ -73,7 +74,7 @@ fn row(secret: &Secret) -> Vec<String> {
 async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
     let (project, name) = parts(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
-    let content = content(args)?;
+    let content = read_secret(&args.secret, args.from_file.as_deref())?;
     client.set_secret(project, name, &SetSecret { content: STANDARD.encode(content) }).await?;
     output::line(&format!(
         "secret/{project}/{name} is set; services that run get it with their next deployment"
@@ -81,20 +82,20 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
 }
 
 /// The bytes as they are: a line end at the end of a file belongs to it. What is typed has none.
-fn content(args: &SecretsSet) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read_secret(name: &str, from_file: Option<&Path>) -> Result<Vec<u8>, Failure> {
     let failed = |what: &str, error: &io::Error| {
         let kind = if error.kind() == io::ErrorKind::NotFound { Kind::NotFound } else { Kind::Failed };
         Failure::new(kind, format!("cannot read {what}: {error}"))
     };
     let mut bytes = Vec::new();
-    match &args.from_file {
+    match from_file {
         Some(path) => {
             let what = path.display().to_string();
             let file = std::fs::File::open(path).map_err(|error| failed(&what, &error))?;
             file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&what, &error))?;
         }
         None if io::stdin().is_terminal() => {
-            let typed = rpassword::prompt_password(format!("Content of {}: ", args.secret));
+            let typed = rpassword::prompt_password(format!("Content of {name}: "));
             bytes = typed.map_err(|error| failed("the terminal", &error))?.into_bytes();
         }
         None => {

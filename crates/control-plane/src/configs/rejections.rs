@@ -1,0 +1,59 @@
+//! Offers that agents reported as FAILED. An agent that rolls itself back reports its old hash again, which looks like a
+//! lost offer; sending it again would restart the agent in a loop. Cached here and written behind to the store.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use model::AssignmentId;
+use opamp_proto::InstanceUid;
+use store::{Rejection, Store, StoreError};
+
+/// The rejection of each agent that has one.
+#[derive(Debug)]
+pub(super) struct Rejections(Mutex<Cache>);
+
+#[derive(Debug)]
+struct Cache {
+    by_agent: HashMap<InstanceUid, Rejection>,
+    dirty: HashSet<InstanceUid>,
+}
+
+impl Rejections {
+    pub(super) async fn load(store: &Store) -> Result<Self, StoreError> {
+        Ok(Self(Mutex::new(Cache { by_agent: store.rejections().await?, dirty: HashSet::new() })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn get(&self, uid: InstanceUid) -> Option<Rejection> {
+        self.lock().by_agent.get(&uid).cloned()
+    }
+
+    pub(super) fn set(&self, uid: InstanceUid, rejection: Option<Rejection>) {
+        let mut cache = self.lock();
+        if cache.by_agent.get(&uid) != rejection.as_ref() {
+            cache.dirty.insert(uid);
+            cache.by_agent.remove(&uid);
+            cache.by_agent.extend(rejection.map(|rejection| (uid, rejection)));
+        }
+    }
+
+    /// The agents that rejected this offer of this assignment.
+    pub(super) fn agents(&self, id: AssignmentId, hash: &[u8]) -> Vec<InstanceUid> {
+        let cache = self.lock();
+        let matching = cache.by_agent.iter().filter(|(_, it)| it.assignment == Some(id) && it.hash == hash);
+        matching.map(|(uid, _)| *uid).collect()
+    }
+
+    /// Writes what changed. After an error it is written by the next call.
+    pub(super) async fn flush(&self, store: &Store) -> Result<(), StoreError> {
+        let dirty = std::mem::take(&mut self.lock().dirty);
+        if dirty.is_empty() {
+            return Ok(());
+        }
+        let changes = dirty.iter().map(|uid| (*uid, self.get(*uid))).collect();
+        store.put_rejections(changes).await.inspect_err(|_| self.lock().dirty.extend(dirty))
+    }
+}
