@@ -41,7 +41,7 @@
     to = revision ?? others[0]?.number ?? assignment.revision;
     percent = question === 'back' ? 100 : assignment.batch_percent;
     clear = false;
-    change = { selector: assignment.selector, priority: assignment.priority, percent: assignment.batch_percent };
+    change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
     asking = question;
   }
 
@@ -99,7 +99,7 @@
 {:else if asking === 'resume'}
   <ConfirmDialog title="Resume this rollout?" action="Resume for {count(p.waiting, 'agent')}" command="muster assignments resume {id}" act={resume} onclose={close}>
     {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>It paused by itself: {oneLine(assignment.pause.text)}. The faults seen so far are forgiven: only a new one pauses it again.</p>{/if}
-    <p>{count(p.waiting, 'agent')} more will be given revision {assignment.revision}, {batchWords(p.eligible, assignment.batch_percent)}.</p>
+    <p>{count(p.waiting, 'agent')} more will be given revision {assignment.revision}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
   </ConfirmDialog>
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>

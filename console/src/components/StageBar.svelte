@@ -16,7 +16,7 @@
   const placed = $derived(parts.map((part, at) => ({ ...part, from: parts.slice(0, at).reduce((sum, one) => sum + one.amount, 0) })));
   /** Where batches end; more lines than can be told apart help nobody. */
   const borders = $derived.by(() => {
-    const size = batchSize(total, assignment.batch_percent);
+    const size = batchSize(total, assignment.rollout_batch_percent ?? assignment.batch_percent);
     const ends = Math.ceil(total / size) - 1;
     return small || ends > 40 ? [] : Array.from({ length: ends }, (_, at) => (at + 1) * size);
   });

@@ -99,6 +99,10 @@ export interface Assignment {
   /** What everybody who matches gets who is not yet released. */
   settled_revision: number | null;
   batch_percent: number;
+  /** The batch size of the current or last rollout; `batch_percent` is the default for the next one. */
+  rollout_batch_percent?: number | null;
+  /** How many of `progress.applied` are unhealthy. */
+  unhealthy?: number;
   pause: { kind: 'failed' | 'health lost' | 'no answer' | 'left' | 'operator'; agent: string | null; agent_name?: string | null; host?: string | null; text: string } | null;
   progress: {
     matched: number; eligible: number; released: number; applied: number; applying: number; failed: number; waiting: number; offline: number;

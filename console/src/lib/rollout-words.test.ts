@@ -63,3 +63,9 @@ test('batches are told by their place while they go out', () => {
   expect(batchPlace(assignment({ batch_percent: 100 }))).toBeNull();
   expect(batchPlace(assignment({ progress: progress({ released: 0 }) }))).toBe('no batch of 10 yet');
 });
+
+test('agents that applied a revision and are unhealthy are not shown as a success', () => {
+  const done = assignment({ state: 'done', unhealthy: 5, progress: progress({ eligible: 5, applied: 5, applying: 0, failed: 0, waiting: 0 }) });
+  expect(progressWords(done)).toBe('5 of 5 agents have it, 5 of them unhealthy.');
+  expect(assignmentMark(done)).toMatchObject({ word: 'done, 5 unhealthy', tone: 'bad' });
+});

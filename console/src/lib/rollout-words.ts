@@ -24,10 +24,11 @@ export function partsOf({ progress }: Assignment): Part[] {
 }
 
 /** "12 of 38 agents have it, 3 apply it now, 1 failed, 22 wait." */
-export function progressWords({ progress: { eligible, applied, applying, failed, offline, waiting } }: Assignment): string {
+export function progressWords({ unhealthy = 0, progress: { eligible, applied, applying, failed, offline, waiting } }: Assignment): string {
   if (eligible === 0) return 'No agent that matches can be given it now.';
   if (eligible === 1 && applied === 0) return `Its one agent ${failed ? 'failed' : applying ? 'applies it now' : offline ? 'is offline' : 'waits'}.`;
   const parts = [
+    [unhealthy, `${number(unhealthy)} of them unhealthy`],
     [applying, `${number(applying)} ${applying === 1 ? 'applies' : 'apply'} it now`],
     [failed, `${number(failed)} failed`],
     [offline, `${number(offline)} ${offline === 1 ? 'is' : 'are'} offline`],
@@ -40,6 +41,9 @@ export function progressWords({ progress: { eligible, applied, applying, failed,
 /** Its state as a mark. One that is done and that some agents could not apply is not as it should be. */
 export function assignmentMark(one: Assignment): Mark {
   const { failed } = one.progress;
+  if (one.state === 'done' && failed === 0 && one.unhealthy) {
+    return { word: `done, ${number(one.unhealthy)} unhealthy`, shape: 'cross', tone: 'bad', means: 'some agents applied it and report that they are unhealthy' };
+  }
   if (one.state !== 'done' || failed === 0) return markOf('assignment', one.state);
   return { word: `done, ${number(failed)} failed`, shape: 'cross', tone: 'bad', means: 'everybody who matches was given it, and not everybody could apply it' };
 }
@@ -76,9 +80,9 @@ export function pausedAt(pause: NonNullable<Assignment['pause']>): string {
 /** "batch 2 of 4"; null when all go at once, or when it is over. */
 export function batchPlace(one: Assignment): string | null {
   const { eligible, released } = one.progress;
-  const all = Math.ceil(eligible / batchSize(eligible, one.batch_percent));
+  const all = Math.ceil(eligible / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent));
   if (all < 2 || (one.state !== 'rolling' && one.state !== 'paused')) return null;
-  return released === 0 ? `no batch of ${number(all)} yet` : `batch ${number(Math.ceil(released / batchSize(eligible, one.batch_percent)))} of ${number(all)}`;
+  return released === 0 ? `no batch of ${number(all)} yet` : `batch ${number(Math.ceil(released / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent)))} of ${number(all)}`;
 }
 
 /** The sentence that opens an assignment's page. */

@@ -48,7 +48,7 @@
     { name: 'Configuration', value: what },
     { name: 'Agents', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
-    { name: 'Batch', value: `${one.batch_percent} %` },
+    { name: 'Batch', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
     { name: 'Way back', value: former === null ? 'none: there is no earlier revision' : `revision ${former.revision}, ${former.settled ? 'which everybody had before' : 'the one before it'}` },
     { name: 'Made', value: made },
     { name: 'Changed', value: changed },
