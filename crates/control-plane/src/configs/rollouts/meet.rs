@@ -15,6 +15,9 @@ use crate::clock;
 impl Rollouts {
     /// Makes the machines of rollouts that began, and lets go of those that ended.
     pub(super) async fn meet_all(&mut self) -> Result<(), StoreError> {
+        // In the middle of a change no agent has the new revision yet, and a rollout to all at once would end unwatched.
+        let configs = self.configs.clone();
+        let _changing = configs.changing.lock().await;
         let plan = self.configs.plan();
         self.running.retain(|id, (target, _)| {
             plan.assignment(*id)
