@@ -38,7 +38,12 @@ public final class JavaAgent implements OpampClient.Callbacks {
   private static final class Effective extends State.EffectiveConfig {
     private volatile AgentConfigMap files = new AgentConfigMap(new HashMap<>());
 
-    void set(AgentConfigMap changed) {
+    /** Reports the local files, unless a remote configuration has arrived first. */
+    synchronized void setLocal(AgentConfigMap local) {
+      set(files.config_map.isEmpty() ? local : files);
+    }
+
+    synchronized void set(AgentConfigMap changed) {
       files = changed;
       notifyUpdate();
     }
@@ -53,7 +58,7 @@ public final class JavaAgent implements OpampClient.Callbacks {
   private static final AtomicInteger answers = new AtomicInteger();
 
   private final Effective effective = new Effective();
-  private boolean connected;
+  private volatile boolean connected;
 
   public static void main(String[] args) throws Exception {
     Map<String, String> options = new HashMap<>(Map.of("--interval", "30", "--name", "javaagent"));
@@ -78,8 +83,9 @@ public final class JavaAgent implements OpampClient.Callbacks {
     Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(client)));
     // An application that has read its configuration a moment later. Over WebSocket something like it has to happen: the
     // library takes a demand for the full state as a note for its next message, and by itself never sends a next one.
+    while (url.startsWith("ws") && !agent.connected) Thread.sleep(50);
     Thread.sleep(1000);
-    agent.effective.set(new AgentConfigMap(Map.of("", new AgentConfigFile.Builder()
+    agent.effective.setLocal(new AgentConfigMap(Map.of("", new AgentConfigFile.Builder()
         .body(ByteString.encodeUtf8("level: info\n")).content_type("text/yaml").build())));
     Thread.currentThread().join();
   }

@@ -4,6 +4,7 @@ Configurations are written here so that a test reads them beside the command tha
 their quirks are in ../README.md and in their own headers.
 """
 
+import json
 import os
 import pathlib
 import signal
@@ -97,7 +98,6 @@ server:
     {tls}
 capabilities:
   accepts_remote_config: true
-  reports_remote_config: true
   reports_effective_config: true
   reports_health: true
   reports_available_components: true
@@ -106,9 +106,8 @@ capabilities:
   reports_own_metrics: false
 agent:
   executable: {collector}
-  # Else each Collector, the one for the supervisor's first look included, serves its own metrics on port 8888.
-  args: ["--set=service.telemetry.metrics.level=none"]
-  config_apply_timeout: 3s
+  args: {args}
+  config_apply_timeout: 5s
   bootstrap_timeout: 20s
   orphan_detection_interval: 1s
   description:
@@ -121,14 +120,16 @@ storage:
 """
 
 
-def supervisor(world, url, token, name, ca=None):
-    """The upstream supervisor with a Collector below it. It ends in order on SIGINT only."""
+def supervisor(world, url, token, name, ca=None, overlay=None, env=None):
+    """The upstream supervisor with a Collector below it. `overlay` is a local file that overrides what it is offered."""
     config = world.folder / f"{name}.yaml"
+    # Without the first argument every Collector serves its own metrics on port 8888.
+    args = ["--set=service.telemetry.metrics.level=none"] + ([f"--config={overlay}"] if overlay else [])
     config.write_text(SUPERVISOR.format(
         url=url, token=token, name=name, collector=BIN / "collector", storage=world.folder / f"{name}-storage",
-        tls=f"ca_file: {ca}" if ca else "insecure: true",
+        tls=f"ca_file: {ca}" if ca else "insecure: true", args=json.dumps(args),
     ))
-    return world.start(name, [BIN / "opampsupervisor", "--config", config], stop=signal.SIGINT)
+    return world.start(name, [BIN / "opampsupervisor", "--config", config], env=env, stop=signal.SIGINT)
 
 
 class GoServer:

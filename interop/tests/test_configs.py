@@ -27,6 +27,9 @@ class Configured:
         world.later(self.tape.close)
         self.name = name
         self.child = start(world, self.server.url(scheme, self.tape.port), self.server.enrolment, name)
+        if start is peers.supervisor:
+            # A supervisor can lose an offer that arrives before it has started its first Collector.
+            self.server.until(name, "to be healthy", lambda agent: agent["healthy"], 120)
         self.server.until(name, "to be connected", lambda agent: agent["state"] == "connected", 120)
         self.server.api("POST", "/api/v1/configs", {"name": name, "message": "first", "files": [good]})
         made = self.server.api("POST", "/api/v1/assignments", {"config": name, "selector": f"service.name={name}"})

@@ -38,9 +38,9 @@ func push(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	hash := sha256.Sum256(body)
-	file := &pb.AgentConfigFile{Body: body, ContentType: "text/yaml"}
+	file := &pb.AgentConfigObject{Body: body, ContentType: "text/yaml"}
 	config := &pb.AgentRemoteConfig{
-		Config:     &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigFile{"collector.yaml": file}},
+		Config:     &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigObject{"collector.yaml": file}},
 		ConfigHash: hash[:],
 	}
 	agents.Range(func(c, uid any) bool {

@@ -172,7 +172,7 @@ func settings(o options, a *agent) (types.StartSettings, error) {
 }
 
 func run(o options) error {
-	a := &agent{started: time.Now(), effective: &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigFile{
+	a := &agent{started: time.Now(), effective: &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigObject{
 		"": {Body: []byte(o.effective), ContentType: "text/yaml"},
 	}}}
 	a.client = client.NewWebSocket(nil)

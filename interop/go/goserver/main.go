@@ -112,7 +112,7 @@ func (r *recorder) command(line string) error {
 		}
 		hash := sha256.Sum256(body)
 		r.offer = &pb.AgentRemoteConfig{ConfigHash: hash[:], Config: &pb.AgentConfigMap{
-			ConfigMap: map[string]*pb.AgentConfigFile{"": {Body: body, ContentType: "text/yaml"}},
+			ConfigMap: map[string]*pb.AgentConfigObject{"": {Body: body, ContentType: "text/yaml"}},
 		}}
 		r.push(func(m *pb.ServerToAgent) { m.RemoteConfig = r.offer })
 	case "restart":
