@@ -113,7 +113,6 @@ export function check(files) {
 function nameProblems(files, { name }, at) {
   const fault = (message) => [{ file: name, line: 1, column: 1, severity: 'error', message }];
   if (files.findIndex((other) => other.name === name) !== at) return fault(`two files are called "${name}"`);
-  if (name === '' && files.length > 1) return fault('a file without a name must be the only one');
   if (/^\/|\\|[\u0000-\u001f]/.test(name) || name.split('/').includes('..')) return fault(`"${name}" is no good file name`);
   return [];
 }

@@ -20,8 +20,8 @@ test('nonsense in the storage is no draft, and a full storage is told', () => {
 
 test('names of files follow the rules of the server', () => {
   const fault = (...names: string[]) => nameFault(names.map((name) => ({ name, body: '' })), 0);
-  expect([fault(''), fault('a.yaml', 'b.yaml'), fault('dir/a.yaml')]).toEqual([null, null, null]);
-  expect([fault('', 'a'), fault('a', 'a'), fault('/a'), fault('a/../b'), fault('a\\b'), fault('é'.repeat(200)), fault('a\u0007')].every((found) => typeof found === 'string')).toBe(true);
+  expect([fault(''), fault('', 'a'), fault('a.yaml', 'b.yaml'), fault('dir/a.yaml')]).toEqual([null, null, null, null]);
+  expect([fault('', ''), fault('a', 'a'), fault('/a'), fault('a/../b'), fault('a\\b'), fault('é'.repeat(200)), fault('a\u0007')].every((found) => typeof found === 'string')).toBe(true);
 });
 
 test('files are compared by name and body, and the command names them', () => {

@@ -51,7 +51,6 @@ export function sameFiles(one: DraftFile[], other: DraftFile[]): boolean {
 /** What is wrong with the names of files, by the rules of the server; null when nothing is. */
 export function nameFault(files: DraftFile[], at: number): string | null {
   const name = files[at]?.name ?? '';
-  if (name === '') return files.length > 1 ? 'Only a file that is alone may be without a name.' : null;
   if (files.some((file, other) => other !== at && file.name === name)) return 'Another file has this name.';
   if (new TextEncoder().encode(name).length > 255) return 'The name is longer than 255 bytes.';
   if (name.startsWith('/') || name.includes('\\') || name.split('/').includes('..')) return 'No leading "/", no "..", no backslash.';

@@ -13,6 +13,7 @@ pub mod document;
 pub mod drift;
 pub mod files;
 pub mod json;
+mod merge;
 pub mod show;
 pub mod tree;
 pub mod yaml;

@@ -81,6 +81,15 @@ pub fn is_collector(root: &Node) -> bool {
     pipelines(root).is_some()
 }
 
+/// Whether this is at least a part of a Collector's configuration, such as an overlay without pipelines.
+pub(super) fn has_sections(root: &Node) -> bool {
+    root.entries().iter().any(|entry| entry.key.split("::").next().is_some_and(is_section))
+}
+
+fn is_section(key: &str) -> bool {
+    key == "service" || Area::COMPONENTS.iter().any(|area| area.section() == Some(key))
+}
+
 /// The pipelines by name.
 pub(super) fn pipelines(root: &Node) -> Option<&[Entry]> {
     match &root.at(&["service", "pipelines"])?.value {
@@ -101,7 +110,7 @@ pub(super) fn ids(list: Option<&Arc<Node>>) -> impl Iterator<Item = (&str, Place
         Some(Value::Scalar(_)) => (list, [].as_slice()),
         Some(Value::Map(_)) | None => (None, [].as_slice()),
     };
-    let nodes = one.into_iter().chain(many);
+    let nodes = one.into_iter().chain(many).filter(|item| !item.is_nothing());
     nodes.filter_map(|item| Some((item.text()?.trim(), item.place))).filter(|(id, _)| !is_template(id))
 }
 
@@ -140,9 +149,7 @@ impl<'a> Review<'a> {
     }
 
     fn top_level(&mut self) {
-        let is_known =
-            |key: &str| key == "service" || Area::COMPONENTS.iter().any(|area| area.section() == Some(key));
-        for entry in self.root.entries().iter().filter(|entry| !is_known(&entry.key)) {
+        for entry in self.root.entries().iter().filter(|entry| !is_section(&entry.key)) {
             self.warning(entry.place, format!("{} is no section of a Collector", name(&entry.key)));
         }
     }
@@ -159,7 +166,14 @@ impl<'a> Review<'a> {
             let list = pipeline.value.get(section);
             let is_empty = list.is_none_or(|list| list.is_nothing());
             if is_empty && area != Area::Processor && !pipeline.value.text().is_some_and(is_template) {
-                self.error(pipeline.place, format!("{title} has no {section}"));
+                // An absent list can come from the agent's local files; an empty one replaces theirs.
+                if list.is_none() && matches!(pipeline.value.value, Value::Map(_)) {
+                    let message =
+                        format!("{title} has no {section}; the agent's local files must supply them");
+                    self.warning(pipeline.place, message);
+                } else {
+                    self.error(pipeline.place, format!("{title} has no {section}"));
+                }
             }
             self.uses(&title, area, list);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::files::Format;
-use super::tree::{Node, ParseError, Place, merged};
+use super::tree::{Node, ParseError, Place};
 use super::yaml::Budget;
 use super::{json, yaml};
 
@@ -28,7 +28,7 @@ pub fn read(format: Format, body: &str, number: u16, budget: &mut Budget) -> Res
     }
 }
 
-/// Several trees as one: later ones win.
+/// Several trees, in merge order, as one: later ones win.
 pub fn merge(roots: impl IntoIterator<Item = Arc<Node>>) -> Option<Arc<Node>> {
-    roots.into_iter().reduce(|earlier, later| merged(&earlier, &later))
+    super::merge::merge(roots).0
 }

@@ -1,18 +1,22 @@
 //! Drift: where an agent runs something else than it was given. What the agent adds is none, for supervisors and
 //! agents have parts of their own; and nothing is said about values that it masks or that only it can resolve.
+//! Collector configurations have their own comparison, in `report`; other documents are compared literally.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
-use super::collector::is_template;
+use super::collector::{has_sections, is_template};
 use super::document;
 use super::files::{ConfigFile, ConfigFiles, Format};
 use super::show::{MAX_SHOWN, masked, path_text};
 use super::tree::{Node, Value, index};
 use super::yaml::Budget;
+use crate::redact::MASK;
 
+mod report;
+mod scalar;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +34,20 @@ pub struct Drift {
     pub effective: Option<String>,
 }
 
+impl Drift {
+    fn new(path: &[&str], offered: &Node, effective: Option<&Node>) -> Self {
+        // The agent's side holds the resolved secret.
+        let show = |node| if has_secret_reference(offered) { MASK.to_owned() } else { masked(path, node) };
+        Self { path: path_text(path), offered: masked(path, offered), effective: effective.map(show) }
+    }
+}
+
+fn has_secret_reference(node: &Node) -> bool {
+    node.text().is_some_and(|text| text.contains("${secret:"))
+        || node.items().iter().any(|item| has_secret_reference(item))
+        || node.entries().iter().any(|entry| has_secret_reference(&entry.value))
+}
+
 /// Where the effective configuration differs from the offered one; none: nowhere. `None`: it cannot be said, for the
 /// agent reports nothing, or something that cannot be read.
 ///
@@ -41,8 +59,16 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
         return None;
     }
     let mut drifts = Vec::new();
-    for (given, runs) in pairs(offered, effective)? {
-        Comparison { drifts: &mut drifts, path: Vec::new() }.documents(given.as_deref(), runs.as_deref());
+    // With `reports_raw_config` a Collector adds its configuration as written, which shows more.
+    let is_raw = effective.keys().eq(["", "raw"]) && offered.iter().all(|file| file.name != "raw");
+    let mut compared = effective.clone();
+    compared.retain(|name, _| !is_raw || name == "raw");
+    for (given, runs) in pairs(offered, &compared)? {
+        match (given.as_deref(), runs.as_deref()) {
+            (Some(given), Some(runs)) if given.same(runs) => {}
+            (Some(given), runs) if has_sections(given) => drifts.extend(report::compare(given, runs, is_raw)),
+            (given, runs) => Comparison { drifts: &mut drifts, path: Vec::new() }.documents(given, runs),
+        }
     }
     drifts.extend(plain_files(offered, effective));
     drifts.truncate(MAX_DRIFTS);
@@ -51,12 +77,13 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
 
 /// What is to be compared with what, of the files that can be read.
 fn pairs(offered: &ConfigFiles, effective: &BTreeMap<String, AgentConfigFile>) -> Option<Vec<(Root, Root)>> {
-    let structured: Vec<_> = offered.iter().filter(|file| file.format() != Format::Other).collect();
+    let structured: Vec<_> = offered.in_merge_order().filter(|file| file.format() != Format::Other).collect();
     let (mut given, mut runs) = (Budget::default(), Budget::default());
     if structured.iter().all(|file| effective.contains_key(&file.name)) {
         let pair = |file: &&ConfigFile| {
             let given = read_offered(file, &mut given)?;
-            Some((given, read_effective(&file.name, effective.get(&file.name)?, &mut runs)?))
+            let runs = read_effective(&file.name, effective.get(&file.name)?, &mut runs)?;
+            Some((document::merge(given), document::merge(runs)))
         };
         return structured.iter().map(pair).collect();
     }
@@ -136,11 +163,7 @@ impl<'a> Comparison<'a, '_> {
 
     fn found(&mut self, offered: &Node, effective: Option<&Node>) {
         if self.drifts.len() < MAX_DRIFTS {
-            self.drifts.push(Drift {
-                path: path_text(&self.path),
-                offered: masked(&self.path, offered),
-                effective: effective.map(|node| masked(&self.path, node)),
-            });
+            self.drifts.push(Drift::new(&self.path, offered, effective));
         }
     }
 }
@@ -185,8 +208,9 @@ fn is_escape(given: &str, runs: &str) -> bool {
 fn is_mask(text: &str) -> bool {
     let text = text.trim();
     let inner = text.trim_matches(|c: char| "<>[](){}*".contains(c));
-    let is_word =
-        ["redacted", "masked", "hidden", "sensitive"].iter().any(|word| inner.eq_ignore_ascii_case(word));
+    let is_word = ["redacted", "masked", "hidden", "sensitive", "secret"]
+        .iter()
+        .any(|word| inner.eq_ignore_ascii_case(word));
     let is_bare_word = inner.len() == text.len() && !inner.eq_ignore_ascii_case("redacted");
     let is_stars = text.chars().count() >= 3 && text.chars().all(|c| matches!(c, '*' | '•'));
     if (is_word && !is_bare_word) || is_stars {

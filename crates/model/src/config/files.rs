@@ -16,7 +16,7 @@ pub const MAX_CONTENT_TYPE: usize = 127;
 /// One file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigFile {
-    /// Its name; empty only when there is no other file.
+    /// Its name; one file may have none.
     pub name: String,
     /// Its MIME type.
     pub content_type: String,
@@ -133,9 +133,8 @@ impl ConfigFiles {
         if bytes > MAX_BYTES {
             return Err(InvalidFiles::TooLarge(bytes));
         }
-        let alone = files.len() == 1;
         for file in &files {
-            check_name(&file.name, alone)?;
+            check_name(&file.name)?;
             check_content_type(file)?;
         }
         files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
@@ -148,6 +147,12 @@ impl ConfigFiles {
     /// The files, by name.
     pub fn iter(&self) -> std::slice::Iter<'_, ConfigFile> {
         self.0.iter()
+    }
+
+    /// The files in the order in which the supervisor merges them: by name, the unnamed one last.
+    pub fn in_merge_order(&self) -> impl Iterator<Item = &ConfigFile> {
+        let (unnamed, named) = self.0.split_at(self.0.partition_point(|file| file.name.is_empty()));
+        named.iter().chain(unnamed)
     }
 
     /// The files as a slice, by name.
@@ -186,11 +191,9 @@ impl<'a> IntoIterator for &'a ConfigFiles {
 }
 
 /// Agents write these names below a directory of theirs, so none may lead out of it on any system.
-fn check_name(name: &str, alone: bool) -> Result<(), InvalidFiles> {
+fn check_name(name: &str) -> Result<(), InvalidFiles> {
     let rule = if name.len() > MAX_NAME {
         "it is longer than 255 bytes"
-    } else if name.is_empty() && !alone {
-        "it may be empty only when there is no other file"
     } else if name.chars().any(char::is_control) {
         "it has a control character"
     } else if crate::name::seen(name).is_err() {
@@ -242,9 +245,8 @@ mod tests {
         refused("a\0b", "it has a control character");
         refused("a\u{202e}b", "it has a character that cannot be seen");
         refused("a\u{85}b", "it has a control character");
-        refused("", "it may be empty only when there is no other file");
         refused(&"é".repeat(128), "it is longer than 255 bytes");
-        for name in ["..a", "a..b", "...", "a/b.yaml", "ä"] {
+        for name in ["", "..a", "a..b", "...", "a/b.yaml", "ä"] {
             assert!(ConfigFiles::try_new([file(name), file("b")]).is_ok(), "{name}");
         }
     }

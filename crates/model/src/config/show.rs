@@ -1,6 +1,6 @@
 //! Values of a configuration in one line for people, secrets masked and long ones cut. It is never read back.
 
-use crate::redact::names::{Secrecy, holds_headers, is_harmless_header, secrecy};
+use crate::redact::names::{Secrecy, holds_headers, is_harmless_header, secrecy, secrecy_under};
 use crate::redact::{MASK, redact};
 
 use super::tree::{Meaning, Node, Scalar, Value};
@@ -15,7 +15,7 @@ pub fn masked(path: &[&str], node: &Node) -> String {
     let Some((key, above)) = path.split_last() else { return cut(&redact(&flow(node)).text) };
     let is_scalar = matches!(node.value, Value::Scalar(_));
     let is_secret = above.iter().any(|key| secrecy(key) == Secrecy::All)
-        || match secrecy(key) {
+        || match secrecy_under(above.last().unwrap_or(&""), key) {
             Secrecy::All => true,
             Secrecy::Scalar => is_scalar,
             Secrecy::None => false,

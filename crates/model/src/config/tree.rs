@@ -176,24 +176,6 @@ pub(super) fn index(entries: &[Entry]) -> HashMap<&str, &Entry> {
     entries.iter().map(|entry| (entry.key.as_str(), entry)).collect()
 }
 
-/// Both trees as one, as agents merge the files that they are given: maps are joined, of anything else the later wins.
-pub fn merged(earlier: &Arc<Node>, later: &Arc<Node>) -> Arc<Node> {
-    let (Value::Map(old), Value::Map(new)) = (&earlier.value, &later.value) else {
-        return Arc::clone(later);
-    };
-    let replaced = index(new);
-    let mut entries: Vec<Entry> = old
-        .iter()
-        .map(|entry| match replaced.get(entry.key.as_str()) {
-            Some(new) => Entry { value: merged(&entry.value, &new.value), ..Entry::clone(new) },
-            None => entry.clone(),
-        })
-        .collect();
-    let known = index(old);
-    entries.extend(new.iter().filter(|entry| !known.contains_key(entry.key.as_str())).cloned());
-    Arc::new(Node::new(earlier.place, Value::Map(entries)))
-}
-
 impl Scalar {
     /// What it means: YAML's core schema, and the spellings of whole numbers that Go's reader knows beside it.
     pub fn meaning(&self) -> Meaning<'_> {

@@ -59,7 +59,7 @@ service:
       receivers: [otlp, jaeger]
       processors: [batch]
       exporters: [debug]
-    logs: {receivers: [otlp]}
+    logs: {receivers: [otlp], exporters: null}
     metrics: {receivers: [], exporters: [debug]}
 ";
     assert_eq!(
@@ -153,4 +153,74 @@ fn files_that_break_a_rule_make_a_problem_that_names_the_file() {
     let Problem { file, line, severity, message, .. } = Problem::from(&error);
     assert_eq!((file.as_str(), line, severity), ("../a", 0, Severity::Error));
     assert_eq!(message, "\"../a\" is no name of a file: it has a part that is \"..\"");
+}
+
+#[test]
+fn an_overlay_with_a_partial_pipeline_is_accepted_with_a_warning() {
+    for overlay in [
+        "service: {pipelines: {logs: {exporters: [nop]}}}",
+        "service:\n  pipelines:\n    logs::exporters: [nop]",
+        "service::pipelines::logs::exporters: [nop]",
+    ] {
+        let problems = check_all(&[("", &format!("exporters::nop:\n{overlay}"))]);
+        let expected =
+            "warning: the pipeline logs has no receivers; the agent's local files must supply them";
+        assert!(matches!(&problems[..], [only] if only.ends_with(expected)), "{problems:?}");
+    }
+}
+
+#[test]
+fn an_overwritten_value_is_a_warning_that_names_the_merge_order_and_the_winner() {
+    let overlay = "service::pipelines::metrics::exporters: [debug, spanmetrics]";
+    assert_eq!(
+        check_all(&[("base.yaml", GOOD), ("a.yaml", overlay)]),
+        [
+            "base.yaml:10:52 warning: service.pipelines.metrics.exporters is also set in a.yaml, and base.yaml wins: \
+          files merge in name order (a.yaml, base.yaml); rename them to change the order"
+        ]
+    );
+    assert_eq!(check_all(&[("a.yaml", GOOD), ("b.yaml", GOOD)]), [""; 0], "equal values");
+    assert_eq!(check_all(&[("a.yaml", "level: 1"), ("b.yaml", "level: 2")]), [""; 0], "not a Collector");
+}
+
+#[test]
+fn an_unnamed_file_beside_named_ones_is_accepted_and_merged_last() {
+    let problems = check_all(&[("", "exporters::debug::x: 1"), ("z.yaml", "exporters::debug::x: 2")]);
+    assert!(matches!(&problems[..], [only] if only.contains("the unnamed file wins")), "{problems:?}");
+}
+
+#[test]
+fn extension_lists_of_several_files_are_concatenated() {
+    let overlay = "extensions: {pprof: }\nservice: {extensions: [pprof]}";
+    assert_eq!(check_all(&[("a.yaml", GOOD), ("b.yaml", overlay)]), [""; 0]);
+}
+
+#[test]
+fn secret_references_are_accepted() {
+    let text = GOOD.replace("{debug: null}", "\n  debug:\n    key: ${secret:KEY}");
+    assert_eq!(check_all(&[("", &text)]), [""; 0]);
+}
+
+#[test]
+fn a_path_key_of_any_length_is_bounded() {
+    assert_eq!(check_all(&[("", &format!("? exporters{}\n: 1", "::a".repeat(100_000)))]), [""; 0]);
+}
+
+#[test]
+fn many_warnings_do_not_hide_an_error() {
+    let keys: String = (0..1000).map(|number| format!("k{number}: 1\n")).collect();
+    let problems = check_all(&[("", &(keys + "service: {pipelines: {logs: }}"))]);
+    assert!(problems.last().unwrap().contains("error: the pipeline logs has no"));
+}
+
+#[test]
+fn common_syntax_errors_name_their_cause() {
+    for (name, body, cause) in [
+        ("a.yaml", "```yaml\na: 1\n```", "Markdown code fence"),
+        ("a.json", "{\n // note\n}", "does not allow comments"),
+        ("a.json", "\u{feff}{}", "byte order mark"),
+        ("a.json", "", "error: the file is empty"),
+    ] {
+        assert!(check_all(&[(name, body)])[0].contains(cause), "{body}");
+    }
 }

@@ -41,7 +41,7 @@ pub(super) fn changes(from: &ConfigFiles, to: &ConfigFiles) -> Vec<ComponentChan
 fn root(files: &ConfigFiles) -> Option<Arc<Node>> {
     let mut budget = Budget::default();
     let roots: Result<Vec<_>, _> = files
-        .iter()
+        .in_merge_order()
         .map(|file| document::read(file.format(), &file.body, 0, &mut budget).map(|document| document.root))
         .collect();
     document::merge(roots.ok()?.into_iter().flatten())

@@ -172,3 +172,71 @@ proptest! {
         prop_assert!(drifts.is_none_or(|drifts| drifts.len() <= MAX_DRIFTS));
     }
 }
+
+/// Whether a component with these settings is in sync with this report of it.
+fn in_sync(given: &str, runs: &str) -> bool {
+    let runs = format!("exporters: {{x: {{added: 1, {runs}}}}}");
+    files(&[("", &format!("exporters::x: {{{given}}}"))], &[("", &runs)]).unwrap().is_empty()
+}
+
+#[test]
+fn a_collectors_spelling_of_a_value_is_in_sync_and_another_value_is_drift() {
+    for (given, same, changed) in [
+        ("timeout: 60s", "timeout: 1m0s", "timeout: 1m1s"),
+        ("timeout: 1_000", "timeout: 1µs", "timeout: 1s"),
+        ("scrape_interval: 24h", "scrape_interval: 1d", "scrape_interval: 1w"),
+        ("size: 2MiB", "size: 2097152", "size: 2000000"),
+        ("body_size_limit: 10MB", "body_size_limit: 10MiB", "body_size_limit: 10KiB"),
+        ("share: 33.333333333", "share: 33.333332", "share: 33.3333"),
+        ("share: 0.5", "share: 0.50", "share: 1"),
+        ("verbosity: detailed", "verbosity: Detailed", ""),
+        ("verbosity: basic", "", "verbosity: Normal"),
+        ("since: 2024-03-01", "since: 2024-03-01T00:00:00Z", "since: 2024-03-02T00:00:00Z"),
+        ("name: prod", "name: prod", "name: Prod"),
+        ("regex: true", "regex: 'true'", "regex: 'false'"),
+        ("endpoint: 'h:1'", "endpoint: 'https://h:1'", "endpoint: 'https://hh:1'"),
+        ("url: 'http://${env:H}/a'", "url: 'http://h/a'", "url: 'http://h/b'"),
+        ("to: '$${1}'", "to: '${1}'", "to: '${2}'"),
+        ("keys: 'a,b'", "keys: [a, b]", "keys: [a]"),
+        ("headers: {x-team: abc}", "headers: [{name: x-team, value: '[REDACTED]'}]", ""),
+        ("tls: {insecure: false}", "", "tls: {insecure: true}"),
+        ("sending_queue: {enabled: true}", "sending_queue: {size: 1}", "sending_queue: null"),
+        ("sending_queue: {enabled: false, size: 1}", "sending_queue: null", "sending_queue: {size: 1}"),
+        ("idle_timeout: 5s", "keepalive: {idle_timeout: 5s}", "keepalive: {idle_timeout: 6s}"),
+        ("operators: [{a: 1}]", "operators: [{builder: {a: 1}}]", "operators: [{builder: {a: 2}}]"),
+        ("to: attributes.x", "to: {fieldinterface: {keys: [x]}}", "to: {fieldinterface: {keys: [y]}}"),
+        ("log_statements: [a, b]", "log_statements: [{statements: [a, b]}]", "log_statements: []"),
+    ] {
+        assert!(in_sync(given, same), "{given} | {same}");
+        assert!(!in_sync(given, changed), "{given} | {changed}");
+    }
+}
+
+#[test]
+fn what_a_collectors_report_cannot_show_is_not_drift() {
+    for (given, runs) in [
+        ("scrapers: {cpu: , load: {cpu_average: true}}", ""),
+        ("sizer: items", "sizer: {}"),
+        ("initial_value: keep", "initial_value: 1"),
+        ("rotation: ", "rotation: {max_backups: 100}"),
+        ("password: abc", "password: <secret>"),
+        ("policies: [{name: a, timeout: 1s}]", "policies: [{and: {}}]"),
+    ] {
+        assert!(in_sync(given, runs), "{given} | {runs}");
+    }
+}
+
+#[test]
+fn a_bare_protocol_is_drift_only_when_the_collector_reports_it_as_off() {
+    let given = "receivers: {otlp: {protocols: {grpc: }}}\n";
+    check(given, &format!("{given}extensions: {{opamp: }}"), &[]);
+    let encoded = format!("{given}connectors: {{}}\nservice::telemetry::logs::sampling::enabled: true");
+    check(given, &encoded, &["receivers.otlp.protocols.grpc:  | "]);
+}
+
+#[test]
+fn a_secret_reference_matches_any_value_and_that_value_is_never_shown() {
+    assert!(in_sync("a: 'x${secret:A}'", "a: hunter2"));
+    let found = drift(&offered(&[("", "a: ['${secret:A}', 1]")]), &effective(&[("", "a: [hunter2, 2]")]));
+    assert_eq!(found.unwrap()[0].effective.as_deref(), Some(MASK));
+}
