@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use api::configs::{File, NewFile};
+use model::config::Format;
 
 use crate::failure::{Failure, Kind};
 
@@ -29,9 +30,10 @@ pub(super) struct Source {
 
 impl Source {
     /// The files as they are sent. One loose file takes the place of the one file that is there, whatever both are
-    /// called; `wanted` gives it another name. A type that nobody gives stays as it is.
+    /// called; `wanted` gives it another name. Its content type stays as stored unless [`renamed_type`] has one.
     pub(super) fn named(self, before: &[File], wanted: Option<&str>) -> Result<Vec<NewFile>, Failure> {
         let Self { mut files, is_loose } = self;
+        let local_names: Vec<_> = files.iter().map(|file| file.name.clone()).collect();
         match (wanted, files.as_mut_slice(), before) {
             (Some(name), [file], _) => name.clone_into(&mut file.name),
             (Some(_), ..) => {
@@ -41,11 +43,42 @@ impl Source {
             (None, [file], [old]) if is_loose || old.name.is_empty() => file.name.clone_from(&old.name),
             _ => {}
         }
-        for file in files.iter_mut().filter(|file| file.content_type.is_none()) {
-            let old = before.iter().find(|old| old.name == file.name);
-            file.content_type = old.map(|old| old.content_type.clone());
+        for (file, local_name) in files.iter_mut().zip(&local_names) {
+            let stored = before.iter().find(|old| old.name == file.name).map(|old| old.content_type.as_str());
+            let content_type = renamed_type(local_name, file, stored, wanted.is_some()).or(stored);
+            if Format::of(&file.name, content_type.unwrap_or_default()) == Format::Json {
+                // Windows editors write a byte order mark, which JSON parsers reject.
+                file.body = file.body.trim_start_matches('\u{feff}').to_owned();
+            }
+            file.content_type = content_type.map(str::to_owned);
         }
         Ok(files)
+    }
+}
+
+/// The content type that a file takes from its local name when it is sent under a name that implies no format.
+fn renamed_type(
+    local_name: &str,
+    file: &NewFile,
+    stored: Option<&str>,
+    is_explicit: bool,
+) -> Option<&'static str> {
+    if !file.name.is_empty() && Format::of(&file.name, "") != Format::Other {
+        return None;
+    }
+    let is_bare_name = !file.name.is_empty() && !file.name.contains('.');
+    let format = match local_name {
+        // Standard input.
+        "" if is_bare_name && file.body.trim_start().starts_with('{') => Format::Json,
+        "" => Format::Other,
+        name => Format::of(name, ""),
+    };
+    let is_kept = |stored: &str| Format::of("", stored) == format || (!is_explicit && stored != "text/plain");
+    match format {
+        _ if stored.is_some_and(is_kept) => None,
+        Format::Json => Some("application/json"),
+        Format::Yaml => Some("text/yaml"),
+        Format::Other => None,
     }
 }
 
@@ -145,7 +178,17 @@ fn text(source: impl Read, what: &str) -> Result<String, Failure> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err(Failure::new(Kind::Content, format!("{what} has more than 1 MiB")));
     }
-    String::from_utf8(bytes).map_err(|_| Failure::new(Kind::Content, format!("{what} is no text (UTF-8)")))
+    // Windows PowerShell redirects output as UTF-16 with a byte order mark.
+    let text = match bytes.as_chunks::<2>() {
+        ([[0xff, 0xfe], units @ ..], []) => utf16(units, u16::from_le_bytes),
+        ([[0xfe, 0xff], units @ ..], []) => utf16(units, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).ok(),
+    };
+    text.ok_or_else(|| Failure::new(Kind::Content, format!("{what} is not valid UTF-8; save it as UTF-8")))
+}
+
+fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
+    char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
 }
 
 fn unreadable(what: &str, error: &std::io::Error) -> Failure {
@@ -188,6 +231,39 @@ mod tests {
     }
 
     #[test]
+    fn a_renamed_file_keeps_the_content_type_of_its_local_name() {
+        let json = Some("application/json");
+        for (local, wanted, stored, expected) in [
+            ("p.json", Some("elastic"), None, json),
+            ("p.json", Some(""), None, json),
+            ("p.json", None, Some("text/plain"), json),
+            ("p.json", Some("elastic"), Some("text/json"), Some("text/json")),
+            ("p.yml", Some("elastic"), json, Some("text/yaml")),
+            ("p.yml", None, json, json),
+            ("p.json", Some("other.yaml"), None, None),
+            ("p.txt", Some("elastic"), None, None),
+            ("", Some("elastic"), None, json),
+        ] {
+            let old =
+                |kind: &str| File { name: "elastic".into(), content_type: kind.into(), ..File::default() };
+            let mut source = source(&[local], true);
+            source.files[0].body = "{}".to_owned();
+            let sent = source.named(stored.map(old).as_slice(), wanted).unwrap();
+            assert_eq!(sent[0].content_type.as_deref(), expected, "{local} {wanted:?} {stored:?}");
+        }
+    }
+
+    #[test]
+    fn json_saved_on_windows_is_sent_as_plain_utf8() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [dir.path().join("a.json")];
+        for bytes in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe{\0}\0", b"\xfe\xff\0{\0}"] {
+            std::fs::write(&paths[0], bytes).unwrap();
+            assert_eq!(read_all(&paths).unwrap().named(&[], None).unwrap()[0].body, "{}");
+        }
+    }
+
+    #[test]
     fn a_directory_is_one_configuration_or_holds_several() {
         let dir = tempfile::tempdir().unwrap();
         let at = |path: &str| dir.path().join(path);
@@ -211,7 +287,7 @@ mod tests {
         let path = dir.path().join("a.yaml");
         std::fs::write(&path, [0xff]).unwrap();
         let said = |path: &Path| read_all(&[path.to_owned()]).err().unwrap().to_string();
-        assert!(said(&path).contains("a.yaml is no text"));
+        assert!(said(&path).contains("a.yaml is not valid UTF-8"));
         std::fs::write(&path, vec![b'a'; (1 << 20) + 1]).unwrap();
         assert!(said(&path).contains("more than 1 MiB"));
         assert!(items(&[PathBuf::from("-")]).is_err());
