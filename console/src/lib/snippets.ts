@@ -82,7 +82,8 @@ function supervisor(ws: string, trust: Trust): Guide {
     Authorization: ["Bearer \${env:OPAMP_TOKEN}"]
 ${tlsLines(trust, '  ')}capabilities:
   accepts_remote_config: true
-  reports_remote_config: true
+  # Supervisors older than 0.161 also need the next line; current ones reject it.
+  # reports_remote_config: true
   reports_effective_config: true
   reports_health: true
   reports_available_components: true
@@ -90,6 +91,7 @@ ${tlsLines(trust, '  ')}capabilities:
   accepts_restart_command: true
 agent:
   executable: /usr/local/bin/otelcol
+  bootstrap_timeout: 30s
 storage:
   directory: /var/lib/opampsupervisor
 `;
