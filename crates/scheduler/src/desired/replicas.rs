@@ -81,12 +81,12 @@ pub(super) fn replica(
             Order::StartFirst => wire::UpdateOrder::StartFirst,
             Order::StopFirst => wire::UpdateOrder::StopFirst,
         },
-        labels: container.labels.clone(),
+        labels: labels(project, &release.spec, host),
         logging: logging(&release.spec),
         security: security(&release.spec),
         init: container.init,
         depends_on: Vec::new(),
-        engine: container.engine.clone(),
+        engine: engine(&release.spec),
         host_access: release.spec.host_access,
         joins: BTreeMap::new(),
         inherited_volumes: crate::anonymous::inherited(project, service, replica),
@@ -113,6 +113,30 @@ fn join(project: &ProjectWorld, host: &Host, service: &str, spec: &mut wire::Rep
     }
     spec.spec_hash = spec_hash(&format!("{}\0{}", spec.spec_hash, target.id), []);
     spec.joins.insert(service.to_owned(), target.id.clone());
+}
+
+/// Published ports are exposed too, as under Docker: proxies that watch the engine find a container's port that way.
+fn engine(spec: &ServiceSpec) -> wire::EngineOverrides {
+    let mut engine = spec.container.engine.clone();
+    for port in &spec.ports {
+        let exposed = engine.config.entry("ExposedPorts".to_owned()).or_default();
+        exposed[format!("{}/{}", port.container, port.protocol)] = serde_json::json!({});
+    }
+    engine
+}
+
+/// Traefik's label names a network as Compose would. It gets the name that the network has at the engine.
+fn labels(project: &ProjectWorld, spec: &ServiceSpec, host: &Host) -> BTreeMap<String, String> {
+    let mut labels = spec.container.labels.clone();
+    if let Some(name) = labels.get_mut("traefik.docker.network")
+        && let Some(place) = project
+            .networks
+            .iter()
+            .find(|it| it.host_id == host.id && it.global_name(&project.project) == *name)
+    {
+        *name = super::network_name(&project.project.name, place);
+    }
+    labels
 }
 
 fn image(spec: &ServiceSpec, host: &Host) -> wire::Image {
