@@ -188,7 +188,7 @@ pub fn place(
     // Any host may have what a volume begins with.
     let anywhere = left::made_by(world, release).next().is_some()
         || release.spec.scale == Scale::Global
-        || hosts.iter().all(|view| missing_networks(world, release, view) > 0);
+        || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
     let at_home = world.hosts();
     let here = spread::counted(world, service, release, hosts, coming);
     let chosen = can.into_iter().min_by_key(|view| {
@@ -197,8 +197,9 @@ pub fn place(
         let away = !at_home.contains(&view.host.id);
         (
             here.as_ref().map(|it| it.rank(view)),
-            missing_networks(world, release, view),
+            missing_networks(world, &release.spec.shared.networks, view),
             away,
+            unfit_for_project(world, view),
             same,
             view.replicas,
             view.host.id.clone(),
@@ -214,9 +215,20 @@ pub fn place(
     }
 }
 
-/// How many external networks of a release a host does not have.
-fn missing_networks(world: &ProjectWorld, release: &Release, view: &HostView) -> usize {
-    let external = release.spec.shared.networks.iter().filter(|it| it.external);
+/// How much a host lacks for the project's other services. Starting there would split the project over two hosts.
+fn unfit_for_project(world: &ProjectWorld, view: &HostView) -> (bool, usize) {
+    let unmet =
+        world.releases.values().any(|release| crate::requirements::unmet(world, release, view).is_some());
+    (unmet, missing_networks(world, &world.project.networks, view))
+}
+
+/// How many of these networks are external and not on a host.
+fn missing_networks(
+    world: &ProjectWorld,
+    networks: &[model::service::NetworkSpec],
+    view: &HostView,
+) -> usize {
+    let external = networks.iter().filter(|it| it.external);
     external
         .filter(|it| {
             !view.blocks.shared.contains_key(&it.global_name(&world.project.name))

@@ -146,7 +146,7 @@ impl Services {
         let mut project = rows.project.clone();
         project.networks.clone_from(&wish.compose.networks);
         project.volumes.clone_from(&wish.compose.volumes);
-        let world = ProjectWorld { project: project.clone(), ..rows };
+        let mut world = ProjectWorld { project: project.clone(), ..rows };
         let mut planned = Vec::new();
         for wished in in_order(&self.with_host_ports(&world, &wish.compose.services).await?) {
             planned.push(planned_service(&world, wished, files, wish.force)?);
@@ -158,6 +158,10 @@ impl Services {
                 planned.push(going(&world, service));
             }
         }
+        // Placement looks at all releases of the project, as it will once the deployment runs.
+        world
+            .releases
+            .extend(planned.iter().flat_map(|it| &it.release).map(|it| (it.id.clone(), it.clone())));
         let mut outline = Outline::new(project, planned);
         let size = |it: &Given| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         outline.sizes = wish.contents.iter().filter_map(size).collect();

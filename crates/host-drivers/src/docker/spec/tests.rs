@@ -165,3 +165,29 @@ fn what_the_state_does_not_hold_is_an_error_that_names_it() {
     let network = asked(json!({"networks": [{"network_id": "net_9", "ip": "10.0.0.1"}]}), 41);
     assert!(network.unwrap_err().contains("net_9"));
 }
+
+/// These depend on the kernel, the file system or hardware, so no lab engine can show them.
+#[test]
+fn overrides_reach_the_request_only_with_both_permissions() {
+    let rate = json!([{"Path": "/dev/sda", "Rate": 1}]);
+    let fields = json!({
+        "Annotations": {"a": "b"}, "BlkioWeight": 10, "BlkioWeightDevice": [{"Path": "/dev/sda", "Weight": 10}],
+        "BlkioDeviceReadBps": rate, "BlkioDeviceReadIOps": rate, "BlkioDeviceWriteBps": rate, "BlkioDeviceWriteIOps": rate,
+        "CpuCount": 1, "CpuPercent": 1, "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "Isolation": "default",
+        "DeviceRequests": [{"Count": -1, "Capabilities": [["gpu"]]}], "MemorySwappiness": 1, "OomKillDisable": true,
+        "StorageOpt": {"size": "1G"}, "VolumesFrom": ["other"], "MaskedPaths": [], "ReadonlyPaths": [],
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let ask = |deployment: bool, host: bool| {
+        let state = state(json!({"engine": {"host_config": fields}, "host_access": deployment}));
+        let options = EngineOptions { host_access_file: host.then(|| file.path().to_owned()), ..options() };
+        request(&options, ApiVersion::NEWEST, &state, &state.replicas[0], String::new())
+    };
+    for refused in [ask(true, false), ask(false, true)] {
+        assert!(refused.unwrap_err().contains("needs host access"));
+    }
+    let body = serde_json::to_value(ask(true, true).unwrap().body).unwrap();
+    for (field, value) in fields.as_object().unwrap() {
+        assert_eq!(body["HostConfig"][field], *value, "{field}");
+    }
+}
