@@ -138,7 +138,9 @@ impl<'a> Problems<'a> {
         if severity == Severity::Error {
             self.errors += 1;
         }
-        if self.list.len() >= MAX_PROBLEMS {
+        // Warnings leave room for errors.
+        let limit = if severity == Severity::Error { MAX_PROBLEMS } else { MAX_PROBLEMS / 2 };
+        if self.list.len() >= limit {
             self.dropped += 1;
             return;
         }

@@ -189,6 +189,8 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
     if text.len() > MAX_TEXT {
         return Err(ParseError { place, reason: format!("the file has more than {} MiB", MAX_TEXT >> 20) });
     }
+    // YAML reads all three line endings as a line feed.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let (mut roots, mut all_tags, mut skipped) = (Vec::new(), Vec::new(), 0);
     for _ in 0..MAX_DOCUMENTS {
         // Earlier documents become blank lines, which keeps the line numbers.
@@ -198,7 +200,7 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
             let mut left = budget.clone();
             Ok((yaml::parse(text, file, &mut left)?, left))
         })
-        .map_err(|error| ParseError { reason: format!("invalid YAML: {}", error.reason), ..error })?;
+        .map_err(|error| explained(&text, &error))?;
         *budget = left;
         roots.extend(root.filter(|root| !is_null(root)));
         all_tags.extend(tags);
@@ -211,6 +213,21 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         place,
         reason: format!("more than {MAX_DOCUMENTS} YAML documents; combine some of them"),
     })
+}
+
+/// A syntax error, with the fix where its cause is invisible in an editor.
+fn explained(text: &str, error: &ParseError) -> ParseError {
+    let near = (1..=error.place.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.place.line);
+    let hints = near.filter_map(|(number, line)| {
+        if line.contains('\u{a0}') {
+            return Some(format!("; replace the no-break space in line {number} with a space"));
+        }
+        line.trim_start_matches(' ').starts_with('\t').then(|| format!("; indent line {number} with spaces"))
+    });
+    ParseError {
+        place: error.place,
+        reason: format!("invalid YAML: {}{}", error.reason, hints.take(1).collect::<String>()),
+    }
 }
 
 fn is_null(node: &Node) -> bool {

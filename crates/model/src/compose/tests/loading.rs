@@ -24,10 +24,15 @@ fn yaml_that_go_yaml_accepts_is_accepted_with_its_line_numbers() {
     ] {
         let text = format!("services:\n  web:\n    image:\tapp\n    command: {form}\n");
         assert_eq!(one(project(&[&text])).spec.container.command.unwrap(), ["a", "-"], "{form}");
+        assert_eq!(project(&[&text.replace('\n', "\r")]), project(&[&text]));
         let said = refused(&[&format!("{text}    typo: 1\n")]);
         assert!(said.starts_with(&format!("compose.yaml:{}:5: ", text.lines().count() + 1)), "{said}");
     }
-    assert!(refused(&["services:\n  web:\n\timage: a\n"]).contains("invalid YAML"));
+    assert!(refused(&["services:\n  web:\n\timage: a\n"]).contains("indent line 3 with spaces"));
+    assert!(
+        refused(&["services:\n  web:\n    image:\u{a0}a\n    user: b\n"])
+            .contains("no-break space in line 3")
+    );
 }
 
 #[test]
@@ -95,4 +100,11 @@ volumes: {bound: {driver_opts: {type: none, o: bind, device: ./c}}}";
     assert_eq!(project.volumes.iter().map(|it| &it.name).collect::<Vec<_>>(), [bind::DATA_VOLUME]);
     assert_eq!(binds(&one(project)), ["./a", "./b", "./c", "../d"]);
     assert_eq!(origin::relative("/work/b", "/work", "deploy/compose.yaml"), "./../b");
+}
+
+#[test]
+fn hundreds_of_warnings_do_not_hide_an_error() {
+    let names: Vec<_> = (0..300).map(|number| format!("V{number}")).collect();
+    let said = errors(&format!("environment: [{}]\ndepends_on: [gone]", names.join(",")));
+    assert_eq!(said[0], "there is no service \"gone\"");
 }
