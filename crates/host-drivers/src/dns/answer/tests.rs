@@ -32,7 +32,7 @@ fn config() -> Config {
         record("shop", "idle", &[]),
         record("shop", "a.b", &["10.208.1.4"]),
         record("shop", "My_App.v2", &["10.208.1.5"]),
-        record("shop", "api.example.com", &["10.208.1.5"]),
+        record("shop", "api.example.org", &["10.208.1.5"]),
         record("shop", "db.corp.internal", &["10.208.1.5"]),
         record("blog", "guest", &["10.208.1.6"]),
         record("blog", "web", &["10.208.3.2"]),
@@ -255,14 +255,14 @@ proptest! {
 
 #[test]
 fn names_with_capitals_dots_and_underscores_resolve_in_any_case() {
-    for name in ["My_App.v2", "my_app.V2", "MY_APP.v2.shop.internal", "api.example.com", "db.corp.internal"] {
+    for name in ["My_App.v2", "my_app.V2", "MY_APP.v2.shop.internal", "api.example.org", "db.corp.internal"] {
         assert_eq!(check(MEMBER, name, RecordType::A), "0 10.208.1.5", "{name}");
     }
 }
 
 #[test]
 fn parents_of_aliases_and_internal_names_outside_our_projects_are_forwarded() {
-    for name in ["example.com", "corp.internal", "wiki.corp.internal"] {
+    for name in ["example.org", "corp.internal", "wiki.corp.internal"] {
         assert_eq!(check(MEMBER, name, RecordType::A), "ask", "{name}");
     }
 }
