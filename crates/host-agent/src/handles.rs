@@ -80,8 +80,8 @@ impl Told {
 pub(crate) enum ToWorker {
     /// A fresh state (STATE-5), on its way into the cache.
     Apply { told: Told, kept: Kept },
-    /// A connection stands; its first state comes yet.
-    Online(Intervals),
+    /// A connection stands; its first state comes yet. With the replicas as its hello reported them.
+    Online(Intervals, Vec<ReplicaReport>),
     /// There is no connection.
     Offline,
     /// To be answered with how late we are (R18).

@@ -65,6 +65,8 @@ pub(crate) struct Link {
     parts: Parts,
     connection: Option<Connection>,
     connections: u64,
+    /// What the last hello reported. Replicas may change before it is acknowledged.
+    hello_replicas: Vec<host_proto::report::ReplicaReport>,
     /// The last state on its way to the disk.
     keeping: Option<JoinHandle<()>>,
     shown: WhichToken,
@@ -80,6 +82,7 @@ impl Link {
             parts,
             connection: None,
             connections: 0,
+            hello_replicas: Vec::new(),
             keeping: None,
             shown: WhichToken::Current,
             happened: mpsc::channel(64),
@@ -120,6 +123,7 @@ impl Link {
             ToLink::Send(frame) => self.handle(Input::Send(Box::new(frame))).await,
             ToLink::Alive(pong) => self.handle(Input::Alive(pong)).await,
             ToLink::Hello(number, hello) if number == self.connections => {
+                self.hello_replicas.clone_from(&hello.replicas);
                 self.handle(Input::Hello(hello)).await;
             }
             ToLink::Hello(..) => {}
@@ -310,7 +314,8 @@ impl Link {
         }
         self.parts.status.online();
         self.parts.online.send_replace(Some(ack.intervals));
-        self.tell_worker(ToWorker::Online(ack.intervals)).await;
+        let reported = std::mem::take(&mut self.hello_replicas);
+        self.tell_worker(ToWorker::Online(ack.intervals, reported)).await;
     }
 
     fn offline(&mut self, reason: &str, away: Away, retry_in: Option<std::time::Duration>) {

@@ -15,7 +15,7 @@ use host_drivers::health::{Prober, Target};
 use host_proto::desired::DesiredState;
 use host_proto::id::ReplicaId;
 use host_proto::message::{HostLogLevel, HostLogSource, Intervals, Ping, Pong, ToServer};
-use host_proto::report::ItemResult;
+use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::{Moment, limits};
 use reconcile::report::CrashWatch;
 use reconcile::{Actual, Item, Memory, Phase, Plan, Run, Trouble, TroubleKind};
@@ -228,7 +228,7 @@ impl Worker {
     fn told(&mut self, message: ToWorker) {
         match message {
             ToWorker::Apply { told, kept } => self.wants(Wanted::new(told, true), kept),
-            ToWorker::Online(intervals) => self.went_online(intervals),
+            ToWorker::Online(intervals, reported) => self.went_online(intervals, &reported),
             ToWorker::Offline => {
                 self.online = false;
                 if let Some(wanted) = &mut self.wanted {
@@ -257,11 +257,10 @@ impl Worker {
         self.hurry = true;
     }
 
-    fn went_online(&mut self, intervals: Intervals) {
+    fn went_online(&mut self, intervals: Intervals, reported: &[ReplicaReport]) {
         self.online = true;
         self.every = Duration::from_millis(intervals.reconcile_ms.clamp(1_000, 600_000));
-        let said = self.parts.seen.borrow().replicas.clone();
-        self.reporter.reset(said.as_deref());
+        self.reporter.reset(Some(reported));
         self.due = true;
     }
 
