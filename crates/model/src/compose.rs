@@ -240,10 +240,10 @@ pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
     Ok(list.into_iter().collect())
 }
 
-/// The last non-empty `name:` of the files, normalized as by [`project_name`].
+/// The last non-empty `name:` of the files, normalized as by [`project_name`] if that leaves anything.
 pub fn declared_name(input: &Input<'_>) -> Option<String> {
     let name = read::name(input)?;
-    if crate::service::is_name(&name) { Some(name) } else { project_name(&name) }
+    if crate::service::is_name(&name) { Some(name) } else { project_name(&name).or(Some(name)) }
 }
 
 /// The profiles that services of the files have; none when the files cannot be read: [`parse`] says why.

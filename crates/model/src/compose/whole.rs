@@ -86,7 +86,7 @@ fn project_name(input: &Input<'_>, at: Option<&At>, problems: &mut Problems<'_>)
         return None;
     };
     let written = at.text(problems)?;
-    let name = super::declared_name(input);
+    let name = super::declared_name(input).filter(|name| is_name(name));
     if name.is_none() {
         problems.error(at, bad_name(&written));
     }

@@ -94,12 +94,12 @@ fn problems_in_other_files_name_those_files() {
 
 #[test]
 fn paths_from_the_project_directory_or_pwd_are_relative_bind_mounts() {
-    let text = "services: {a: {image: a, volumes: [./a:/a, '${PWD}/b:/b', bound:/c, ../d:/d, /work/e:/e]}}
+    let text = "services: {a: {image: a, volumes: [./a:/a, '${PWD}/b:/b', bound:/c, ../d:/d, /shop/e:/e]}}
 volumes: {bound: {driver_opts: {type: none, o: bind, device: ./c}}}";
-    let project = Given::env(&[("PWD", "/work")]).parse(&[text]).unwrap();
+    let project = Given::env(&[("PWD", "/shop")]).parse(&[text]).unwrap();
     assert_eq!(project.volumes.iter().map(|it| &it.name).collect::<Vec<_>>(), [bind::DATA_VOLUME]);
     assert_eq!(binds(&one(project)), ["./a", "./b", "./c", "../d"]);
-    assert_eq!(origin::relative("/work/b", "/work", "deploy/compose.yaml"), "./../b");
+    assert_eq!(origin::relative("/shop/b", "/shop", "deploy/compose.yaml"), "./../b");
 }
 
 #[test]

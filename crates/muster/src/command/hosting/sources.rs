@@ -56,8 +56,9 @@ pub(super) fn read(args: &ComposeArgs) -> Result<Sources, Failure> {
     }
     let texts = Texts { directory: &directory, read: RefCell::default(), failure: RefCell::default() };
     let mut reading = Reading { files: &files, texts, known: &known, profiles: args.profile.clone() };
-    let project =
-        wanted.or_else(|| reading.with(None, compose::declared_name)).or_else(|| reading.name_of_directory());
+    // A name in the files is left to the loader, which reports an invalid one with its line.
+    let is_declared = || reading.with(None, compose::declared_name).is_some();
+    let project = wanted.or_else(|| reading.name_of_directory().filter(|_| !is_declared()));
     if let Some(list) = named("COMPOSE_PROFILES").filter(|_| args.profile.is_empty()) {
         reading.profiles = reading.of_environment(project.as_deref(), &list);
     }
