@@ -22,6 +22,7 @@ CONFINED = {
     "domainname": ("example.test", "Config.Domainname", "example.test"),
     "entrypoint": ("env", "Config.Entrypoint", ["env"]),
     "environment": ({"A": "5$"}, "Config.Env.0", "A=5$"),
+    "expose": ([99], "Config.ExposedPorts", {"99/tcp": {}}),
     "extra_hosts": (["peer:198.18.0.9"], "HostConfig.ExtraHosts", ["peer:198.18.0.9"]),
     "group_add": ([44], "HostConfig.GroupAdd", ["44"]),
     "hostname": ("box", "Config.Hostname", "box"),
@@ -53,6 +54,7 @@ CONFINED = {
 WEB = {
     "cpus": (0.5, "HostConfig.NanoCpus", 500_000_000),
     "healthcheck": ({"interval": "2s"}, "Config.Healthcheck.Interval", 2 * 10**9),
+    "ports": (["80", "8081:81"], "Config.ExposedPorts", {"80/tcp": {}, "81/tcp": {}}),
     "volumes": (["data:/var:nocopy"], "HostConfig.Mounts.0.VolumeOptions.NoCopy", True),
 }
 UNCONFINED = {
@@ -93,7 +95,7 @@ def test_compose_options_reach_the_engine_and_host_access_needs_both_permissions
     plane = ground.plane
     services = {
         "initContainer.1": {**IDLE, **keys(CONFINED), "command": ["sh", "-c", "sleep 600"]},
-        "web": {"image": "lab/web:v1", "ports": ["80"], "container_name": "Front_Page", **keys(WEB)},
+        "web": {"image": "lab/web:v1", "container_name": "Front_Page", **keys(WEB)},
         "terminal": {**IDLE, "tty": True, "command": ["sh", "-c", "echo hello; sleep 600"]},
         "once": {**IDLE, "command": "echo ok", "restart": "no"},
     }
@@ -107,19 +109,21 @@ def test_compose_options_reach_the_engine_and_host_access_needs_both_permissions
     check("hello" in plane.must("logs", "keys/terminal"), "the output of a TTY is missing")
     check("nothing to do" in plane.deployed("keys", text), "unchanged files were deployed again")
 
-    file = plane.files("root", json.dumps({"services": {"tool": {**IDLE, **keys(UNCONFINED)}}}), None)
+    # For `privileged`, engine 20 asks for capabilities that the machine around the lab may not have.
+    unconfined = {key: case for key, case in UNCONFINED.items() if (key, engine) != ("privileged", "20")}
+    file = plane.files("root", json.dumps({"services": {"tool": {**IDLE, **keys(unconfined)}}}), None)
     deploy = ("deploy", "-f", file, "--yes", "--allow-host-access")
     code, _, said = plane.tool(*deploy[:-1])
-    for part in (*UNCONFINED.keys() - {"volumes"}, "/var/run/docker.sock", "host-access allow", "--allow-host-access"):
+    for part in (*unconfined.keys() - {"volumes"}, "/var/run/docker.sock", "host-access allow", "--allow-host-access"):
         check(code == 1 and part in said, f"{part} is not in: {said}")
     code, _, said = plane.tool(*deploy)
     check(code == 1 and "does not permit host access" in said, said)
     ground.host.run(str(binary()), "agent", "host-access", "allow")
     wait_for("the server to learn of it", lambda: plane.tool(*deploy, "--dry-run")[0] == 0, 30)
     plane.must(*deploy)
-    took_effect(ground.one("root", "tool"), UNCONFINED)
+    took_effect(ground.one("root", "tool"), unconfined)
     audited = [entry["after"] for entry in plane.api("GET", "/api/v1/audit")["items"] if entry["action"] == "project.deploy"]
-    check("privileged" in audited[0]["host_access"]["tool"] and "host_access" not in audited[1], audited)
+    check("pid: host" in audited[0]["host_access"]["tool"] and "host_access" not in audited[1], audited)
 
 
 def test_compose_projects_share_external_networks_and_volumes_and_services_share_a_namespace(world):
@@ -145,7 +149,7 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
     plane.deployed("blog", json.dumps({
         "services": {
             "site": {"image": "lab/web:v2", "networks": ["shared", "default"], "volumes": ["legacy:/v"]},
-            "db": {"image": "lab/web:v1"},
+            "db": {"image": "lab/web:v1", "labels": {"traefik.docker.network": "blog_default"}},
         },
         "networks": {"shared": {"external": True}},
         "volumes": {"legacy": {"external": True}},
@@ -153,6 +157,8 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
     equal(ground.inside("blog", "site", "cat", "/v/file").strip(), "old", "the external volume")
     equal([fetched(ground, "blog", "site", name) for name in ("proxy", "172.29.0.2", "db")], ["v1"] * 3, "from the site")
     equal(fetched(ground, "edge", "proxy", "site"), "v2", "from the proxy")
+    db = ground.one("blog", "db")
+    equal([db["Config"]["Labels"]["traefik.docker.network"]], list(db["NetworkSettings"]["Networks"]), "the network label")
     private = plane.services("blog")["db"]["replicas"][0]["addresses"][0]
     check(all(fetched(ground, "edge", "proxy", name) != "v1" for name in ("db", private)), "a private network is reachable")
 

@@ -10,6 +10,7 @@ mod blobs;
 mod caller;
 mod client_address;
 pub(crate) mod config_json;
+mod config_secrets;
 mod configs;
 mod console;
 mod context;
