@@ -152,3 +152,15 @@ def test_dns_and_published_ports_work_behind_default_ufw_and_obey_docker_user(wo
     check(sees_client(ground), "a client that DOCKER-USER lets pass")
     host.run("muster", "agent", "leave", "--yes", "--remove-containers")
     check("muster" not in host.run("iptables", "-S")[1], "leave removes our rules")
+
+
+def test_published_ports_and_compose_names_work_on_a_user_chosen_subnet(world: World) -> None:
+    ground = OneHost(world)
+    ground.plane.deployed("page", projects.page(extra="""\
+    container_name: My_Site.1
+    networks: {own: {aliases: [Api_v2.Example]}}
+networks: {own: {ipam: {config: [{subnet: 172.20.0.0/16, gateway: 172.20.0.254}]}}}
+"""))
+    check(sees_client(ground), "the container sees the client's address")
+    for address in ("WEB", "my_site.1", "API_v2.example", f"{ground.host.ip}:{PORT}"):
+        equal(ground.inside("page", "web", *fetch(address)), "v1\n", address)
