@@ -233,6 +233,9 @@ impl Rollouts {
             Step::Pause(fault) => self.pause(assignment, fault, now).await?,
             Step::Release(_) | Step::Finish => {
                 let candidates = self.candidates(id, target).await;
+                if self.awaits_reconnects(assignment, candidates.len() as u64).await? {
+                    return Ok(());
+                }
                 match rollout.step(now, candidates.len() as u64) {
                     Step::Release(count) => release(assignment, target, candidates, count, now),
                     _ => finish(assignment, target, now),

@@ -1,7 +1,9 @@
 //! Whom a rollout could release next, and when a clearing is through.
 
+use std::time::Duration;
+
 use model::assignment::{Desired, Standing};
-use model::{AssignmentId, ConfigState, RevisionId};
+use model::{Assignment, AssignmentId, ConfigState, RevisionId};
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{AuditEntry, StoreError};
@@ -11,7 +13,31 @@ use super::Rollouts;
 use crate::clock;
 use crate::opamp::LiveAgent;
 
+/// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
+const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+
 impl Rollouts {
+    /// Whether there are too few candidates only because the server has just restarted. Going on would release a short
+    /// batch, or finish the rollout and give the revision to all remaining agents at once.
+    pub(super) async fn awaits_reconnects(
+        &self,
+        assignment: &Assignment,
+        candidates: u64,
+    ) -> Result<bool, StoreError> {
+        let just_restarted =
+            assignment.created_at < self.started && clock::now().since(self.started) < RECONNECT_GRACE;
+        if !just_restarted || candidates >= assignment.batch_size || assignment.settled == assignment.target {
+            return Ok(false);
+        }
+        let counts = self.store.assignment_counts().await?;
+        let unreleased = counts.iter().filter(|count| {
+            count.assignment == assignment.id
+                && count.revision != assignment.target
+                && count.state != ConfigState::NotConfigurable
+        });
+        Ok(unreleased.map(|count| count.agents).sum::<u64>() > candidates)
+    }
+
     /// The connected agents that the rollout could release, in an order that spreads a batch over the fleet.
     pub(super) async fn candidates(&self, id: AssignmentId, target: RevisionId) -> Vec<(InstanceUid, bool)> {
         let server = self.server.clone();
