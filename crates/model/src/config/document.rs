@@ -6,6 +6,7 @@ use super::files::Format;
 use super::tree::{Node, ParseError, Place};
 use super::yaml::Budget;
 use super::{json, yaml};
+use crate::compose::go_yaml;
 
 /// What a structured file says.
 #[derive(Debug, Default)]
@@ -20,7 +21,11 @@ pub struct Document {
 pub fn read(format: Format, body: &str, number: u16, budget: &mut Budget) -> Result<Document, ParseError> {
     match format {
         Format::Yaml => {
-            let yaml::Yaml { root, second, tags: _ } = yaml::parse(body, number, budget)?;
+            let (yaml::Yaml { root, second, tags: _ }, left) = go_yaml::parse(body, |text| {
+                let mut left = budget.clone();
+                Ok((yaml::parse(text, number, &mut left)?, left))
+            })?;
+            *budget = left;
             Ok(Document { root, second })
         }
         Format::Json => Ok(Document { root: Some(json::parse(body, number)?), second: None }),

@@ -12,7 +12,7 @@ use super::document;
 use super::files::{ConfigFile, ConfigFiles, Format};
 use super::show::{MAX_SHOWN, masked, path_text};
 use super::tree::{Node, Value, index};
-use super::yaml::Budget;
+use super::yaml::{self, Budget};
 use crate::redact::MASK;
 
 mod report;
@@ -105,7 +105,11 @@ fn read_offered(file: &ConfigFile, budget: &mut Budget) -> Option<Root> {
 
 fn read_effective(name: &str, file: &AgentConfigFile, budget: &mut Budget) -> Option<Root> {
     let body = std::str::from_utf8(&file.body).ok()?;
-    document::read(Format::of(name, &file.content_type), body, 0, budget).ok().map(|document| document.root)
+    match Format::of(name, &file.content_type) {
+        // Strict: the lenient reader parses repeatedly, which agents must not be able to trigger.
+        Format::Yaml => yaml::parse(body, 0, budget).ok().map(|yaml| yaml.root),
+        format => document::read(format, body, 0, budget).ok().map(|document| document.root),
+    }
 }
 
 fn is_other(name: &str, file: &AgentConfigFile) -> bool {

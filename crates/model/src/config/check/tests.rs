@@ -224,3 +224,9 @@ fn common_syntax_errors_name_their_cause() {
         assert!(check_all(&[(name, body)])[0].contains(cause), "{body}");
     }
 }
+
+#[test]
+fn a_flow_sequence_may_close_at_the_indentation_of_its_key() {
+    let text = GOOD.replace("[health_check]", "[\n    \"health_check\"\n  ]");
+    assert_eq!(check_all(&[("", &text)]), [""; 0]);
+}
