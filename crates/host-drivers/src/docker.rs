@@ -58,13 +58,16 @@ pub struct FilePlaces {
     pub secrets: PathBuf,
 }
 
+/// An image on this host: the name that the engine knows it by, and its configuration.
+type LocalImage = (String, bollard::models::ImageConfig);
+
 /// A connected engine.
 #[derive(Debug)]
 pub struct Engine {
     docker: Docker,
     api: ApiVersion,
     options: EngineOptions,
-    images: Mutex<BTreeMap<String, String>>,
+    images: Mutex<BTreeMap<String, LocalImage>>,
     /// Containers that were started, by identifier or name, and that no look has shown running or ended since.
     started: Mutex<BTreeSet<String>>,
 }
@@ -81,7 +84,7 @@ impl Engine {
     }
 
     /// The images that the last look found, by the name that a state gives them, with what this engine knows each by.
-    fn remember_images(&self, found: BTreeMap<String, String>) {
+    fn remember_images(&self, found: BTreeMap<String, LocalImage>) {
         *self.images.lock().unwrap_or_else(PoisonError::into_inner) = found;
     }
 
@@ -110,7 +113,7 @@ impl Engine {
         self.started.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remembered_image(&self, name: &str) -> Option<String> {
+    fn remembered_image(&self, name: &str) -> Option<LocalImage> {
         self.images.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 }

@@ -104,7 +104,7 @@ impl Engine {
     /// must not be started by anybody.
     async fn create_container(&self, desired: &DesiredState, id: &ReplicaId) -> Result<(), Trouble> {
         let spec = replica(desired, id)?;
-        let image = match self.remembered_image(&pull_name(&spec.image)) {
+        let (image, config) = match self.remembered_image(&pull_name(&spec.image)) {
             Some(image) => image,
             // It was pulled since the last look.
             None => self.find_image(&spec.image).await.ok_or_else(|| {
@@ -113,7 +113,7 @@ impl Engine {
         };
         let Request { mut body, more } =
             spec::request(&self.options, self.api, desired, spec, image).map_err(refused)?;
-        self.adapt_to_image(spec, &mut body).await?;
+        Self::adapt_to_image(&config, spec, &mut body);
         self.resolve_volumes(desired, spec, &mut body).await?;
         let options = CreateContainerOptions {
             name: Some(spec.name.clone()),

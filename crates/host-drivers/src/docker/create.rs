@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, Mount, MountType};
+use bollard::models::{ContainerCreateBody, ImageConfig, Mount, MountType};
 use host_proto::DesiredState;
 use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
 use reconcile::Trouble;
@@ -22,13 +22,7 @@ impl Engine {
     }
 
     /// Mounts inherited anonymous volumes, and leaves process 1 to an image with its own init system.
-    pub(super) async fn adapt_to_image(
-        &self,
-        spec: &ReplicaSpec,
-        body: &mut ContainerCreateBody,
-    ) -> Result<(), Trouble> {
-        let call = self.docker.inspect_image(body.image.as_deref().unwrap_or_default());
-        let image = within(LIMIT, "inspect image", call).await?.config.unwrap_or_default();
+    pub(super) fn adapt_to_image(image: &ImageConfig, spec: &ReplicaSpec, body: &mut ContainerCreateBody) {
         let host = body.host_config.get_or_insert_default();
         let mut programs = [
             spec.entrypoint.as_ref().or(image.entrypoint.as_ref()),
@@ -56,7 +50,6 @@ impl Engine {
                 });
             }
         }
-        Ok(())
     }
 
     /// Checks volumes that we may not have created, and turns subpaths into bind mounts on engines without them.

@@ -234,7 +234,7 @@ fn missed_but(desired: &DesiredState, made: &Made, known: &BTreeSet<String>) -> 
 }
 
 /// Which of these images are there, and what the engine knows each by.
-async fn find(engine: &Engine, wanted: BTreeMap<String, Image>) -> BTreeMap<String, String> {
+async fn find(engine: &Engine, wanted: BTreeMap<String, Image>) -> BTreeMap<String, super::LocalImage> {
     let looks = wanted.into_iter().map(|(name, image)| async move {
         let found = engine.find_image(&image).await?;
         Some((name, found))

@@ -25,13 +25,13 @@ const WHOLE: Duration = Duration::from_secs(3600);
 impl Engine {
     /// What an image is known by on this host: its name with the digest, or its id when it was made here. `None` when it is
     /// not there.
-    pub async fn find_image(&self, image: &Image) -> Option<String> {
-        let name = pull_name(image);
-        if self.has_image(&name).await {
-            return Some(name);
+    pub(super) async fn find_image(&self, image: &Image) -> Option<super::LocalImage> {
+        for name in [pull_name(image)].into_iter().chain(image.digest.clone()) {
+            if let Ok(found) = within(LOOK, "inspect image", self.docker.inspect_image(&name)).await {
+                return Some((name, found.config.unwrap_or_default()));
+            }
         }
-        let id = image.digest.clone()?;
-        self.has_image(&id).await.then_some(id)
+        None
     }
 
     /// The digest of an image in the repository of `reference`, or its id if it has none there.
@@ -44,10 +44,6 @@ impl Engine {
         let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
         let digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
         Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
-    }
-
-    async fn has_image(&self, name: &str) -> bool {
-        within(LOOK, "inspect image", self.docker.inspect_image(name)).await.is_ok()
     }
 
     /// Pulls an image. `progress` is told what the engine says, a line at a time.

@@ -100,15 +100,14 @@ fn everything_of_a_replica_is_asked_for() {
         json!([vec!["shop.internal".to_owned()], crate::dns::host_search_domains()].concat())
     );
     assert_eq!(host["ExtraHosts"], json!(["db:1.2.3.4"]));
-    let private = json!({"Propagation": "rprivate"});
+
     assert_eq!(
         host["Mounts"],
         json!([
             {"Type": "volume", "Source": "muster-shop-data-1", "Target": "/data", "ReadOnly": false},
-            {"Type": "bind", "Source": "/run/5050/secrets/fil_2", "Target": "/run/secrets/key", "ReadOnly": true,
-             "BindOptions": private},
+            {"Type": "bind", "Source": "/run/5050/secrets/fil_2", "Target": "/run/secrets/key", "ReadOnly": true},
             {"Type": "tmpfs", "Target": "/tmp", "ReadOnly": false, "TmpfsOptions": {"SizeBytes": 1024}},
-            {"Type": "bind", "Source": "/usr/share", "Target": "/x", "ReadOnly": true, "BindOptions": private},
+            {"Type": "bind", "Source": "/usr/share", "Target": "/x", "ReadOnly": true},
         ])
     );
     assert_eq!((&host["NanoCpus"], &host["Memory"]), (&json!(1_500_000_000), &json!(100)));
@@ -189,5 +188,15 @@ fn overrides_reach_the_request_only_with_both_permissions() {
     let body = serde_json::to_value(ask(true, true).unwrap().body).unwrap();
     for (field, value) in fields.as_object().unwrap() {
         assert_eq!(body["HostConfig"][field], *value, "{field}");
+    }
+}
+
+#[test]
+fn an_image_with_its_own_init_system_is_process_one() {
+    for (entrypoint, init) in [("/init", false), ("/lib/systemd/systemd", false), ("/app/db-init", true)] {
+        let image = serde_json::from_value(json!({"Entrypoint": [entrypoint]})).unwrap();
+        let mut body = asked(json!({}), 41).unwrap().body;
+        crate::docker::Engine::adapt_to_image(&image, &state(json!({})).replicas[0], &mut body);
+        assert_eq!(body.host_config.unwrap().init, Some(init), "{entrypoint}");
     }
 }
