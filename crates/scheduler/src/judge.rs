@@ -14,6 +14,8 @@ pub const RESTARTS: u64 = 3;
 /// A new replica may take so long at least.
 pub const PATIENCE_MS: u64 = 60_000;
 
+/// Pulling an image may take this long unless the service sets a deadline.
+pub const PULL_MS: u64 = 600_000;
 /// A one-shot service may run this long unless it sets a deadline.
 pub const ONE_SHOT_MS: u64 = 3_600_000;
 
@@ -38,7 +40,7 @@ pub fn deadline_ms(release: &Release) -> u64 {
             return ONE_SHOT_MS;
         }
         let check = release.spec.container.health.as_ref().map_or(0, model::service::Health::patience_ms);
-        // A pull comes first.
+
         check.saturating_add(30_000).max(PATIENCE_MS)
     })
 }
@@ -50,6 +52,14 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
         return until(deadline, now, || "its host did not say that it began".to_owned());
     };
     let since = replica.reported_since.unwrap_or(replica.phase_since);
+    // The default deadline is for starting. A large image must not use it up.
+    let deadline = match release.spec.update.deadline_ms {
+        None if replica.is_made() => {
+            later(since.max(replica.phase_since), deadline_ms(release)).min(later(deadline, PULL_MS))
+        }
+        None if report.state == ReplicaState::Creating => later(replica.phase_since, PULL_MS),
+        _ => deadline,
+    };
     match report.state {
         ReplicaState::Exited if replica.is_completed(release) => Verdict::Ready,
         // A job often shares its image, and so its health check, with a server.

@@ -28,6 +28,15 @@ fn a_first_deployment_starts_services_in_the_order_in_which_they_depend_on_each_
 }
 
 #[test]
+fn a_slow_pull_does_not_use_up_the_time_to_become_healthy() {
+    let mut sim = Sim::new();
+    sim.fate("large:1", Fate::SlowPull);
+    sim.deploy(&[("web", spec("large:1").checked())]);
+    sim.finish();
+    assert_eq!(sim.state(), DeploymentState::Done);
+}
+
+#[test]
 fn dependants_wait_for_a_one_shot_service_and_stay_when_it_fails() {
     let mut sim = Sim::new();
     sim.fate("job:1", Fate::Job(0));

@@ -33,6 +33,8 @@ pub(crate) enum Fate {
     Silent,
     /// Runs for 90 s, then exits with this code.
     Job(i64),
+    /// Works once its image is there, after five minutes.
+    SlowPull,
 }
 
 impl Fate {
@@ -465,6 +467,7 @@ impl Sim {
             let release = &releases[&replica.release_id];
             let fate = fates.get(&release.spec.container.image.short()).copied();
             let age = now - replica.created_at.0;
+            let (fate, age) = if fate == Some(Fate::SlowPull) { (None, age - 300_000) } else { (fate, age) };
             let checked = release.spec.container.health.is_some();
             let stands = networks.has_all(&replica.addresses);
             let fate = if stands || replica.is_made() { fate } else { Some(Fate::NoImage) };
@@ -472,7 +475,7 @@ impl Sim {
                 (Phase::Removing, _) if now - replica.phase_since.0 > 500 => {
                     (ReplicaState::Removed, HealthState::None, 0)
                 }
-                (_, Some(Fate::Silent)) => continue,
+                (_, Some(Fate::Silent | Fate::SlowPull)) => continue,
                 (_, Some(Fate::NoImage)) => (ReplicaState::Failed, HealthState::None, 0),
                 (Phase::Preparing, _) => (ReplicaState::Creating, HealthState::None, 0),
                 (_, Some(Fate::Job(_))) if age < 90_000 => (ReplicaState::Running, HealthState::None, 0),
