@@ -18,6 +18,7 @@ mod assignments;
 mod configs;
 mod deploy;
 mod fleet;
+mod help;
 mod hosts;
 mod services;
 
@@ -29,7 +30,7 @@ pub(crate) use fleet::*;
 pub(crate) use hosts::*;
 pub(crate) use services::*;
 
-/// Control plane for agents that speak OpAMP, and for hosts that run services
+/// Control plane for OpAMP agents and Docker hosts
 #[derive(Debug, Parser)]
 #[command(name = "muster", version, max_term_width = 100, arg_required_else_help = true)]
 pub(crate) struct Cli {
@@ -59,7 +60,7 @@ impl Cli {
 
     /// Every command and flag.
     pub(crate) fn exact() -> clap::Command {
-        with_negative_numbers(Self::command())
+        help::grouped(with_negative_numbers(Self::command()))
     }
 }
 
@@ -82,70 +83,72 @@ fn count(text: &str) -> Result<u64, String> {
 pub(crate) enum Command {
     /// Run the server
     Server(ServerArgs),
-    /// Run a server on this machine with a demo agent, to look around
+    /// Run a local development server with a demo agent
     Dev(DevArgs),
-    /// Log in to a server and remember it as a context: the one that --context names, or else the URL's host
+    /// Log in to a server and save it as a context
+    ///
+    /// The context is named after --context, or else after the host in the URL.
     Login(LoginArgs),
-    /// Show who you are to the server, and what you may do
+    /// Show the current user and role
     Whoami(WhoamiArgs),
-    /// End the session of the current context and forget it
+    /// End the session and remove the current context
     Logout(Connection),
-    /// The servers that you are logged in to, and which of them commands talk to
+    /// List and switch between saved servers
     #[command(visible_alias = "contexts")]
     Context(contexts::ContextArgs),
-    /// Agents: list, show, label, pin to a configuration
+    /// List, inspect, label and pin OpAMP agents
     Agents(AgentsArgs),
-    /// Configurations and their revisions
+    /// Manage agent configurations, revisions and their secrets
     Configs(ConfigsArgs),
-    /// Which agents get which configuration, and rollouts
+    /// Assign configurations to agents and control rollouts
     Assignments(AssignmentsArgs),
-    /// Labels of many agents at once
+    /// Label agents in bulk
     Labels(LabelsArgs),
-    /// Saved queries of the list of agents
+    /// Manage saved agent filters
     Views(ViewsArgs),
-    /// Enrolment tokens: what agents connect with
+    /// Manage agent enrolment tokens
     Tokens(TokensArgs),
-    /// Hosts: machines that run services
+    /// Add and manage Docker hosts
     Hosts(HostsArgs),
-    /// Deploy Compose files: show the plan, ask, and follow it to its end
+    /// Deploy a Compose project
     Deploy(DeployArgs),
-    /// Show what deploying Compose files would do
+    /// Show the plan for a Compose project
     Diff(DiffArgs),
-    /// Deployments: how they go, and stopping them
+    /// List, follow and abort deployments
     Deployments(DeploymentsArgs),
-    /// Projects: the services of one deployment, with their volumes
+    /// List, inspect and remove projects
     Projects(ProjectsArgs),
-    /// Services: list, show, scale, roll back, remove
+    /// Inspect, scale, roll back and remove services
     Services(ServicesArgs),
     /// List replicas
     Ps(ServicesList),
-    /// Show what replicas print
+    /// Show service logs
     Logs(LogsArgs),
-    /// Secrets of projects; for agent configurations, see muster configs secrets
+    /// Manage project secrets (for agents, see muster configs secrets)
     Secrets(SecretsArgs),
-    /// Credentials that hosts pull images with
+    /// Manage registry credentials
     Registries(RegistriesArgs),
-    /// Users: who may sign in
+    /// Manage users and roles
     Users(access::UsersArgs),
-    /// API tokens: what programs call the API with
+    /// Manage API tokens
     ApiTokens(access::ApiTokensArgs),
     /// Change your own password
     Passwd(access::PasswdArgs),
-    /// Who changed what
+    /// Show and export the audit log
     Audit(access::AuditArgs),
-    /// Work on the server's data at its own machine
+    /// Run maintenance tasks on the local data directory
     Admin(AdminArgs),
-    /// Write a back-up of a server's data to a file
+    /// Back up a data directory
     Backup(operations::BackupArgs),
-    /// Restore a back-up into a new data directory
+    /// Restore a backup into a new data directory
     Restore(operations::RestoreArgs),
-    /// Look for what keeps a server on this machine from working, and say what to do
+    /// Diagnose a server on this machine
     Doctor(operations::DoctorArgs),
-    /// Measure what agents cost a server
+    /// Run benchmarks
     Bench(bench::Args),
-    /// What runs on a host: join, run, leave
+    /// Run and manage the host agent on this machine
     Agent(agent::AgentArgs),
-    /// Print a completion script for a shell, which also completes names that the server knows
+    /// Print a shell completion script, which also completes resource names
     ///
     /// For bash, in ~/.bashrc: source <(muster completion bash)
     Completion(CompletionArgs),

@@ -1,0 +1,70 @@
+//! The top-level help: commands in groups, and examples. clap has no headings for subcommands.
+
+use clap::Command;
+
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Fleet", &["agents", "configs", "assignments", "labels", "views", "tokens"]),
+    (
+        "Hosts",
+        &[
+            "deploy",
+            "diff",
+            "ps",
+            "logs",
+            "services",
+            "projects",
+            "deployments",
+            "secrets",
+            "registries",
+            "hosts",
+            "agent",
+        ],
+    ),
+    ("Access", &["login", "logout", "whoami", "context", "passwd", "users", "api-tokens", "audit"]),
+    ("Server", &["server", "dev", "backup", "restore", "doctor", "admin", "bench"]),
+    ("Other", &["completion", "version"]),
+];
+
+const EXAMPLES: [(&str, &str); 5] = [
+    ("muster dev", "Try Muster locally"),
+    ("muster login https://muster.example.org:5050", "Connect to a server"),
+    ("muster agents list -l env=prod", "List agents by selector"),
+    ("muster hosts add web-1", "Print a join command"),
+    ("muster deploy -f compose.yaml", "Deploy a project"),
+];
+
+/// The command with the grouped help.
+pub(super) fn grouped(command: Command) -> Command {
+    let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (group, names) in GROUPS {
+        template += &format!("\n{header}{group}:{header:#}\n");
+        for name in names {
+            let about =
+                command.find_subcommand(name).and_then(Command::get_about).cloned().unwrap_or_default();
+            template += &format!("  {literal}{name:12}{literal:#} {about}\n");
+        }
+    }
+    template += &format!("\n{header}Options:{header:#}\n{{options}}\n\n{header}Examples:{header:#}\n");
+    template.extend(EXAMPLES.map(|(line, purpose)| format!("  {line:45} # {purpose}\n")));
+    command.help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Cli;
+
+    #[test]
+    fn every_command_is_in_one_group_and_every_example_parses() {
+        let command = Cli::exact();
+        let mut all: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+        let mut listed = GROUPS.map(|(_, names)| names).concat();
+        all.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, all);
+        for (line, _) in EXAMPLES {
+            command.clone().try_get_matches_from(line.split(' ')).unwrap();
+        }
+    }
+}
