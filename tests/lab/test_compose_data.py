@@ -74,7 +74,11 @@ def test_compose_stack_with_nginx_a_migration_and_postgresql_updates_and_rolls_b
     serves(ground, "/cgi-bin/notes", "v1")
     equal(ground.page(8080, "/cgi-bin/notes?first", 30), "v1 first", "the first note")
     equal(plane.services("notes")["migrate"]["state"], "completed", "the migration")
+    ground.host.run("docker", "rm", ground.ours("notes", "migrate", running=False)[0]["Id"])
+    wait_for("a container that is not run again", lambda: [c["State"] for c in ground.ours("notes", "migrate", running=False)] == ["created"], 60)
     check("nothing to do" in plane.deployed("notes", STACK), "unchanged files were deployed again")
+
+    equal(ground.ours("notes", "migrate", running=False)[0]["State"], "created", "the pruned migration")
 
     # nginx resolves `app` once, at its start, and is not changed here.
     plane.deployed("notes", STACK, files("v2", "one"))
@@ -128,6 +132,10 @@ def test_compose_keeps_what_containers_wrote_to_image_volumes_and_relative_binds
     code, said = deploy(3, "/bin/false")
     check(code == 1 and "rolled back" in said, said)
     equal(content(), ["2", "2", *["mine"] * 4], "after a failed update")
+
+    read_only = WRITER.replace("COMMAND", "sleep 600").replace("BINDS", "./state:/state, /anonymous").replace(":/site", ":/site:ro")
+    plane.must("deploy", "-f", plane.files("keep", read_only, None), "--no-upload", "site/a", "--yes")
+    equal(content(), ["2", "3", *["mine"] * 4], "read-only, with an excluded file")
 
     plane.must("projects", "rm", "keep", "--volumes", "--yes")
     wait_for("its volumes to be deleted", lambda: len(ground.host.engine.volumes()) == volumes, 30)

@@ -134,8 +134,9 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
         return json.dumps({
             "services": {
                 "proxy": {"image": f"lab/web:{version}", "networks": {"front": {"ipv4_address": "172.29.0.2"}}},
-                "sidecar": {**IDLE, "network_mode": "service:proxy"},
+                "sidecar": {**IDLE, "network_mode": "service:proxy", "volumes": ["media:/m"]},
             },
+            "volumes": {"media": {"name": "media"}},
             "networks": {"front": {"name": "shared", "ipam": {"config": [{"subnet": "172.29.0.0/16"}]}}},
         })
 
@@ -148,11 +149,11 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
     ground.host.run("docker", "run", "--rm", "-v", "legacy:/v", "lab/busybox:1", "sh", "-c", "echo old > /v/file")
     plane.deployed("blog", json.dumps({
         "services": {
-            "site": {"image": "lab/web:v2", "networks": ["shared", "default"], "volumes": ["legacy:/v"]},
+            "site": {"image": "lab/web:v2", "networks": ["shared", "default"], "volumes": ["legacy:/v", "media:/m"]},
             "db": {"image": "lab/web:v1", "labels": {"traefik.docker.network": "blog_default"}},
         },
         "networks": {"shared": {"external": True}},
-        "volumes": {"legacy": {"external": True}},
+        "volumes": {"legacy": {"external": True}, "media": {"external": True}},
     }))
     equal(ground.inside("blog", "site", "cat", "/v/file").strip(), "old", "the external volume")
     equal([fetched(ground, "blog", "site", name) for name in ("proxy", "172.29.0.2", "db")], ["v1"] * 3, "from the site")
@@ -164,7 +165,7 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
 
     plane.deployed("edge", edge("v2"))
     wait_for("the sidecar to follow", lambda: fetched(ground, "edge", "sidecar", "127.0.0.1") == "v2", 60)
-    plane.must("projects", "rm", "edge", "--yes")
+    plane.must("projects", "rm", "edge", "--volumes", "--yes")
     equal(fetched(ground, "blog", "site", "db"), "v1", "after the network's creator is gone")
     plane.must("projects", "rm", "blog", "--volumes", "--yes")
-    ground.host.run("docker", "volume", "inspect", "legacy")
+    ground.host.run("docker", "volume", "inspect", "legacy", "media")

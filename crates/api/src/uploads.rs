@@ -69,7 +69,7 @@ impl std::fmt::Debug for DeployRequest {
     }
 }
 
-/// A file or directory as a tar archive whose one top-level entry is `root`.
+/// A file or directory as a tar archive whose one top-level entry is `root`. A FIFO entry marks a path to leave as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Upload {

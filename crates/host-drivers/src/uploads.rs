@@ -56,7 +56,9 @@ impl Uploads {
             Some(source) => runtime.block_on(source.fetch(sha256)),
             None => Err(io::ErrorKind::NotConnected.into()),
         };
-        let kept = tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch)).await;
+        // An adopting host may run containers whose snapshots the state does not list.
+        let collect = !desired.adopt;
+        let kept = tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch, collect)).await;
         let kept = kept.unwrap_or_else(|error| Err(error.into()));
         let kept = kept.map_err(|error| Trouble {
             text: format!("sync uploaded files: {error}"),

@@ -181,6 +181,23 @@ impl ServiceSpec {
         self.container.volume_names()
     }
 
+    /// The volumes that tie its replicas to a host, each with the subpath of a relative bind mount or an empty one.
+    pub fn claims(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.container.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Volume { volume, .. }
+                if volume != bind::UPLOAD_VOLUME && self.scale != Scale::Global =>
+            {
+                Some((volume.as_str(), mount.bind_subpath().unwrap_or_default()))
+            }
+            _ => None,
+        })
+    }
+
+    /// The volumes of [`claims`](Self::claims), each once.
+    pub fn shared_data_volumes(&self) -> BTreeSet<&str> {
+        self.claims().map(|(volume, _)| volume).collect()
+    }
+
     /// The update order when none is given: stop-first where two replicas would share data, an address or a device.
     pub fn default_order(&self) -> Order {
         let ContainerSpec { engine, networks, .. } = &self.container;

@@ -94,9 +94,15 @@ fn forgotten<'p>(planner: &Planner<'p>, volume: &Volume) -> Option<&'p str> {
 pub fn left(own: &DesiredState, actual: &Actual, most: usize) -> Option<Vec<LeftVolume>> {
     let listed = actual.volumes.known()?;
     let known = |id: &str| own.volumes.iter().any(|volume| volume.id.as_str() == id);
-    let ours = listed.ours.iter().filter(|(id, _)| !known(id)).filter_map(|(id, name)| {
-        Some(LeftVolume { volume_id: id.parse().ok()?, name: name.clone(), host_id: None })
-    });
+    let ours = listed
+        .ours
+        .iter()
+        .filter(|(id, name)| {
+            !known(id) && !own.volumes.iter().any(|it| it.origin.is_some() && it.name == **name)
+        })
+        .filter_map(|(id, name)| {
+            Some(LeftVolume { volume_id: id.parse().ok()?, name: name.clone(), host_id: None })
+        });
     let others = listed.of_others.iter().filter_map(|it| {
         let host_id = Some(it.host.clone());
         Some(LeftVolume { volume_id: it.id.parse().ok()?, name: it.name.clone(), host_id })
@@ -128,6 +134,7 @@ pub(crate) fn delete(planner: &mut Planner<'_>) {
         }
     };
     let name = |volume: &Volume| match volume.origin {
+        Some(VolumeOrigin::External) => None,
         Some(VolumeOrigin::Anonymous) => listed.foreign.get(&volume.name).filter(|name| is_sha256(name)),
         _ => listed.ours.get(volume.id.as_str()),
     };

@@ -5,12 +5,13 @@ mod names;
 mod replicas;
 mod routes;
 mod shared_networks;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{
-    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Upload, Volume,
-    VolumeState,
+    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume,
+    VolumeOrigin, VolumeState,
 };
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
@@ -78,6 +79,18 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
         add_project(world, project, &mut state, &mut removals);
     }
     shared_networks::merge(world.projects, &mut state);
+    // A volume that another project uses is given up, not deleted.
+    let kept: BTreeSet<String> = state
+        .volumes
+        .iter()
+        .filter(|it| it.state == VolumeState::Present)
+        .map(|it| it.name.clone())
+        .collect();
+    for volume in
+        state.volumes.iter_mut().filter(|it| it.state == VolumeState::Delete && kept.contains(&it.name))
+    {
+        volume.origin = Some(VolumeOrigin::External);
+    }
     state.removals = removals;
     // A host is told the credentials that its own images need, and no others.
     let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
@@ -181,36 +194,13 @@ fn volume(project: &ProjectWorld, place: &VolumePlace) -> Volume {
             None => volume_name(&project.project.name, &place.spec.name, &place.id),
         },
         origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
-        uploads: uploads(project, place),
+        uploads: uploads::of(project, place),
         driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
         options: place.spec.options.clone(),
         state: if place.doomed { VolumeState::Delete } else { VolumeState::Present },
         delete_confirmation: place.doomed.then(|| place.id.to_string()),
         owner_service_id: None,
     }
-}
-
-/// The relative bind mounts in a volume. The newest replica decides the content of a path, so removing the replica of a
-/// failed update restores the previous files.
-fn uploads(project: &ProjectWorld, place: &VolumePlace) -> Vec<Upload> {
-    let here =
-        project.replicas.iter().filter(|it| it.host_id == place.host_id && it.phase != Phase::Removing);
-    let mut here: Vec<_> = here.collect();
-    here.sort_by_key(|it| (it.created_at, &it.id));
-    let mut uploads: Vec<Upload> = Vec::new();
-    for container in here.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
-        for mount in &container.mounts {
-            let inside = matches!(&mount.source, model::service::MountSource::Volume { volume, .. } if *volume == place.spec.name);
-            let Some(path) = mount.bind_subpath().filter(|_| inside) else { continue };
-            let earlier = uploads.iter().position(|it| it.path == path).map(|at| uploads.remove(at));
-            uploads.push(Upload {
-                path: path.to_owned(),
-                chunks: container.uploads.get(path).map(|it| it.chunks.clone()).unwrap_or_default(),
-                writable: !mount.read_only || earlier.is_some_and(|it| it.writable),
-            });
-        }
-    }
-    uploads
 }
 
 /// The engine's name for a volume of a project.

@@ -189,7 +189,7 @@ pub fn place(
     let anywhere = left::made_by(world, release).next().is_some()
         || release.spec.scale == Scale::Global
         || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
-    let at_home = world.hosts();
+    let at_home = home_hosts(world);
     let here = spread::counted(world, service, release, hosts, coming);
     let chosen = can.into_iter().min_by_key(|view| {
         let same =
@@ -213,6 +213,18 @@ pub fn place(
         refusals,
         nowhere: None,
     }
+}
+
+/// The hosts that keep a project together. What global services put on every host does not count.
+fn home_hosts(world: &ProjectWorld) -> std::collections::BTreeSet<&HostId> {
+    let is_global = |release: &Release| release.spec.scale == Scale::Global;
+    let any_global = world.releases.values().any(is_global);
+    let replicas = world.replicas.iter().filter(|it| !world.release_of(it).is_some_and(is_global));
+    let volumes = world
+        .volumes
+        .iter()
+        .filter(|it| !it.spec.claims.is_empty() || !(any_global || bind::is_bind_volume(&it.spec.name)));
+    replicas.map(|it| &it.host_id).chain(volumes.map(|it| &it.host_id)).collect()
 }
 
 /// How much a host lacks for the project's other services. Starting there would split the project over two hosts.
@@ -298,7 +310,7 @@ fn refusal(
         return Some(Refusal::Memory { asked, has: host.facts.memory_bytes });
     }
     crate::requirements::unmet(world, release, view)
-        .or_else(|| mounts(world, release, view, others))
+        .or_else(|| mounts(world, service, release, view, others))
         .or_else(|| ports(world, service, release, view))
         .or_else(|| networks(world, release, view))
 }
@@ -320,13 +332,16 @@ type Others<'a> = (&'a [HostView], &'a BTreeMap<&'a str, &'a HostId>);
 
 fn mounts(
     world: &ProjectWorld,
+    service: &Service,
     release: &Release,
     view: &HostView,
     (hosts, lying): Others<'_>,
 ) -> Option<Refusal> {
     for volume in release.spec.volumes() {
-        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.doomed);
-        let here = places().find(|it| it.host_id == view.host.id);
+        let here = world
+            .volumes
+            .iter()
+            .find(|it| it.spec.name == volume && !it.doomed && it.host_id == view.host.id);
         // An existing volume keeps its options, whatever the release says.
         if let Some(host_proto::desired::VolumeKind::HostPath(path)) = here.map(|it| it.spec.kind())
             && !release.spec.host_access
@@ -334,13 +349,25 @@ fn mounts(
         {
             return Some(Refusal::PathNotAllowed { path: path.to_owned() });
         }
+    }
+    for (volume, path) in release.spec.claims() {
+        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.doomed);
         let external = places().any(|it| matches!(it.spec.engine_name, Some((VolumeOrigin::External, _))));
-        let per_host = volume == bind::UPLOAD_VOLUME
-            || release.spec.scale == Scale::Global
-            || (external && release.spec.placement.host.is_some());
-        let lies_on =
-            here.or_else(|| places().next()).map(|it| &it.host_id).or_else(|| lying.get(volume).copied());
-        if let Some(id) = lies_on.filter(|id| **id != view.host.id && !per_host) {
+        if external && release.spec.placement.host.is_some() {
+            continue;
+        }
+        // Several hosts can have a copy. The data is where this service wrote it, or else where another one did.
+        let claimed = |own: bool| {
+            places().find(|it| {
+                it.spec
+                    .claims
+                    .iter()
+                    .any(|(by, other)| bind::overlaps(path, other) && (!own || *by == service.name))
+            })
+        };
+        let place = claimed(true).or_else(|| claimed(false)).or_else(|| places().find(|_| path.is_empty()));
+        let lies_on = place.map(|it| &it.host_id).or_else(|| lying.get(volume).copied());
+        if let Some(id) = lies_on.filter(|id| **id != view.host.id) {
             let name = hosts.iter().find(|other| other.host.id == *id);
             let host = name.map_or_else(|| id.to_string(), |it| it.host.name.clone());
             return Some(Refusal::VolumeElsewhere { volume: volume.to_owned(), host });

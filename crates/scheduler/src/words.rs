@@ -62,8 +62,13 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
     environment(before, after, lines);
     let changed =
         after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));
-    lines
-        .extend(changed.map(|(path, _)| format!("content of {}", model::service::bind::relative_path(path))));
+    lines.extend(changed.map(|(path, new)| {
+    let shown = model::service::bind::relative_path(path);
+    match before.uploads.get(path).map(|old| old.files).filter(|old| (1..*old).contains(&new.files)) {
+        Some(old) => format!("content of {shown}: {old} → {} files; removed files are deleted on the host unless a container changed them", new.files),
+        None => format!("content of {shown}"),
+    }
+}));
     let parts = [
         ("command", before.command != after.command || before.entrypoint != after.entrypoint),
         ("health check", before.health != after.health),

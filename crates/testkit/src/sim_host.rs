@@ -51,7 +51,11 @@ impl Machine {
             arch: "x86_64".to_owned(),
             cpu_count: 2,
             memory_bytes: 8 << 30,
-            docker: Some(DockerFacts { version: "28.5.2".to_owned(), ..DockerFacts::default() }),
+            docker: Some(DockerFacts {
+                version: "28.5.2".to_owned(),
+                host_access: Some(false),
+                ..DockerFacts::default()
+            }),
             ..Facts::default()
         }
     }

@@ -321,7 +321,9 @@ async fn told(context: &Context, host: Host) -> Result<HostJson, ApiError> {
     let mut volumes: Vec<String> = left_unknown(&left).into_iter().collect();
     for rows in context.store.projects_on(host.id.clone()).await? {
         volumes.extend(left_beside(&rows, &host.id, &left));
-        replicas.extend(rows.replicas.into_iter().filter(|it| it.host_id == host.id));
+        replicas.extend(
+            rows.replicas.iter().filter(|it| it.host_id == host.id && !rows.is_completed(it)).cloned(),
+        );
     }
     let meant = replicas.iter().filter(|it| it.stays()).count();
     // Of a host that is away, or whose engine is, nobody knows what works.

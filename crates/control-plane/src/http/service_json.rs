@@ -88,7 +88,7 @@ pub(super) fn service(
         ready,
         waits_for: if ready < wanted.count { lacks() } else { None },
         ports: shown.map(|it| it.spec.ports.iter().map(words::port).collect()).unwrap_or_default(),
-        volumes: shown.iter().flat_map(|it| it.spec.volumes()).map(str::to_owned).collect(),
+        volumes: shown.iter().flat_map(|it| it.spec.shared_data_volumes()).map(str::to_owned).collect(),
         replicas,
     }
 }

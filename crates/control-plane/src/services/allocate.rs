@@ -129,6 +129,19 @@ impl Services {
             given.volumes.push(place.clone());
             given.writes.push(ProjectWrite::Volume(place));
         }
+        let Some(service) = world.services.iter().find(|it| it.id == release.service_id) else {
+            return Ok(());
+        };
+        for (volume, path) in release.spec.claims() {
+            if let Some(place) = given
+                .volumes
+                .iter_mut()
+                .find(|it| it.spec.name == volume && it.host_id == *host && !it.doomed)
+                && place.spec.claims.insert((service.name.clone(), path.to_owned()))
+            {
+                given.writes.push(ProjectWrite::Volume(place.clone()));
+            }
+        }
         Ok(())
     }
 

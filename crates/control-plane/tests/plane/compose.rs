@@ -23,16 +23,17 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_nee
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let (api, admin) = (Api::of(&world).await, world.admin().await);
-    let (_, released, _host) = api.live_host("released").await;
-    let (_, refused) = api.deploy(BIND).await;
-    assert!(refused.to_string().contains("too old for this service"), "{refused}");
-
-    let machine = Machine::named("current");
-    let current = api.join(&machine).await;
+    let machine = Machine::named("released");
+    let released = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, current.host_token.expose(), &machine, Opening::default()).await;
-    host.say(engine(Some(DockerFacts { host_access: Some(false), ..DockerFacts::default() }))).await;
+        SimHost::connect(world.console, released.host_token.expose(), &machine, Opening::default()).await;
+    host.say(engine(Some(DockerFacts::default()))).await;
     tokio::spawn(host.live());
+    let plan = json!({ "files": [{ "name": "compose.yaml", "text": BIND }] });
+    let plan = async || api.call("POST", "/projects/shop/plan", Some(plan.clone())).await.1.to_string();
+    until_async("a refusal", async || plan().await.contains("too old for this service")).await;
+
+    let (_, current, _host) = api.live_host("current").await;
     let content = b"a private key in an uploaded file";
     let hash = hex::encode(Sha256::digest(content));
     let request = json!({
@@ -88,5 +89,30 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
     until_async("the old release to serve", async || old_ready().await == 1).await;
     host.say(engine(None)).await;
     until_async("that to be unknown", async || old_ready().await == 0).await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_project() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let _hosts = [api.live_host("h1").await, api.live_host("h2").await];
+    let mut hosts = std::collections::BTreeSet::new();
+    for version in 1..=2 {
+        let text = json!({"services": {
+            "node": {"image": "node:1", "volumes": ["./cache:/cache"], "deploy": {"mode": "global"}},
+            "db": {"image": format!("db:{version}"), "volumes": ["./db:/db"]},
+            "web": {"image": format!("web:{version}"), "depends_on": ["db"]},
+        }});
+        deployed(&api, &text.to_string()).await;
+        for name in ["db", "web"] {
+            hosts.extend(api.service(name).await.replicas.into_iter().map(|it| it.host));
+        }
+    }
+    assert_eq!((hosts.len(), api.service("node").await.ready), (1, 2));
+    api.call("PATCH", &format!("/hosts/{}", hosts.first().unwrap()), Some(json!({"mode": "cordoned"}))).await;
+    let (_, refused) = api.deploy("services: {db: {image: 'db:3', volumes: ['./db:/db']}}").await;
+    assert!(refused.to_string().contains("does not have the volume"), "{refused}");
     world.stop().await;
 }

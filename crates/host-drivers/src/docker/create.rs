@@ -89,9 +89,9 @@ impl Engine {
                 "volume {name} is private to a project; share a volume by giving it a name:"
             )));
         }
-        spec::volume_options(&self.options, &actual, self.options.permits_host_access())
+        spec::volume_options(&self.options, &actual, host_access)
             .map(drop)
-            .map_err(refused)
+            .map_err(|why| refused(format!("volume {name} needs host access (--allow-host-access): {why}")))
     }
 
     /// The engine follows symbolic links in a bind source at every start. A container that can write to a parent of the
@@ -99,10 +99,11 @@ impl Engine {
     async fn bind_source(&self, volume: &Volume, subpath: &str) -> Result<String, Trouble> {
         let mut writable = volume.uploads.iter().filter(|it| it.writable);
         let nested = writable.any(|outer| {
-            volume
-                .uploads
-                .iter()
-                .any(|it| it.path != outer.path && Path::new(&it.path).starts_with(&outer.path))
+            volume.uploads.iter().any(|it| {
+                it.path != outer.path
+                    && [&it.path, &outer.path].iter().any(|path| *path == subpath)
+                    && Path::new(&it.path).starts_with(&outer.path)
+            })
         });
         if volume.uploads.is_empty() {
             return Err(refused("volume.subpath needs Docker 26 or newer".to_owned()));

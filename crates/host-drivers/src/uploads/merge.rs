@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, Write};
-use std::os::unix::fs::{PermissionsExt, fchown, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use host_proto::desired::{Upload, is_sha256};
@@ -33,6 +33,7 @@ struct Manifest {
     files: BTreeMap<PathBuf, Version>,
     /// Uploads that were completely installed at least once. Containers start only after that.
     seeded: BTreeSet<PathBuf>,
+    directories: BTreeMap<PathBuf, Version>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +54,13 @@ struct Merge {
 }
 
 /// Merges the uploads into the volume at `root`. Returns the paths where the host's version was kept.
-pub(super) fn sync(root: &Path, uploads: &[Upload], fetch: Fetch<'_>) -> io::Result<Vec<String>> {
+/// `collect`: snapshots that are not among the uploads are removed.
+pub(super) fn sync(
+    root: &Path,
+    uploads: &[Upload],
+    fetch: Fetch<'_>,
+    collect: bool,
+) -> io::Result<Vec<String>> {
     let root = Dir::open(root)?;
     let state = root.descend(Path::new(STATE), true)?;
     let manifest = match open_file(&state.entry(MANIFEST), false) {
@@ -67,6 +74,9 @@ pub(super) fn sync(root: &Path, uploads: &[Upload], fetch: Fetch<'_>) -> io::Res
         merge.apply(upload).map_err(|error| io::Error::other(format!("{}: {error}", upload.path)))
     });
     applied.and(merge.save())?;
+    if collect {
+        merge.remove_snapshots(uploads)?;
+    }
     for entry in fs::read_dir(merge.state.entry("."))?.flatten() {
         if entry.file_name().to_str().is_some_and(|name| is_sha256(name) && !blobs.contains(name)) {
             fs::remove_file(entry.path())?;
@@ -105,8 +115,27 @@ impl Merge {
         Ok(())
     }
 
+    fn remove_snapshots(&mut self, wanted: &[Upload]) -> io::Result<()> {
+        let unwanted = |path: &PathBuf| {
+            path.starts_with(Upload::SNAPSHOTS) && !wanted.iter().any(|it| path.starts_with(&it.path))
+        };
+        let stale: Vec<PathBuf> = self.manifest.seeded.extract_if(.., unwanted).collect();
+        self.manifest.files.retain(|path, _| !unwanted(path));
+        self.manifest.directories.retain(|path, _| !unwanted(path));
+        self.changed = !stale.is_empty();
+        // Saved first, so that a snapshot that is half removed never counts as installed.
+        self.save()?;
+        stale.iter().try_for_each(|path| {
+            let (_parent, entry) = self.root.locate(path, false)?;
+            fs::remove_file(&entry).or_else(|_| fs::remove_dir_all(&entry))
+        })
+    }
+
     fn apply(&mut self, upload: &Upload) -> io::Result<()> {
         let base = Path::new(&upload.path);
+        if base.starts_with(Upload::SNAPSHOTS) && self.manifest.seeded.contains(base) {
+            return Ok(());
+        }
         let mut stream: Box<dyn Read> = Box::new(io::empty());
         for blob in &upload.chunks {
             stream = Box::new(stream.chain(open_file(&self.state.entry(blob), false)?));
@@ -122,6 +151,11 @@ impl Merge {
                 .filter(|it| it.to_str().is_some())
                 .ok_or_else(|| invalid(&name))?;
             let path: PathBuf = base.join(inner).components().collect();
+            if entry.header().entry_type().is_fifo() {
+                let installed = self.manifest.files.keys().chain(self.manifest.directories.keys());
+                present.extend(installed.filter(|it| it.starts_with(&path)).cloned());
+                continue;
+            }
             if in_use && entry.header().entry_type().is_dir() && self.is_database(&path) {
                 databases.push(path.clone());
             }
@@ -137,6 +171,10 @@ impl Merge {
         }
         // A missing or empty directory stands for storage, not for deleting what was uploaded before.
         if present.len() > 1 {
+            // Another mount can be an empty directory inside this one.
+            present.extend(
+                self.manifest.seeded.iter().filter(|it| self.manifest.directories.contains_key(*it)).cloned(),
+            );
             self.prune(base, &present)?;
         }
         let (_parent, entry) = self.root.locate(base, true)?;
@@ -228,14 +266,16 @@ impl Merge {
             || content(&entry)?.is_some_and(|it| is_sha256(&it) && Some(&it) != installed))
     }
 
-    /// An existing directory keeps its owner and mode, which containers often set, unless it is still empty.
+    /// Containers often set the owner and mode of a directory. Those are kept.
     fn install_directory(&mut self, path: &Path, version: &Version) -> io::Result<()> {
         self.remove_if_unchanged(path)?;
         let existed = self.root.descend(path, false).is_ok();
         let directory = self.root.descend(path, true)?;
-        let unused = std::os::unix::fs::MetadataExt::uid(&directory.0.metadata()?) == 0
-            && fs::read_dir(directory.entry("."))?.next().is_none();
-        if !existed || (unused && (version.uid != 0 || version.mode != 0o755)) {
+        let meta = directory.0.metadata()?;
+        let old = self.manifest.directories.insert(path.to_owned(), version.clone());
+        self.changed |= old.as_ref() != Some(version);
+        let installed = old.map_or((0o755, 0, 0), |it| (it.mode, it.uid, it.gid));
+        if !existed || (meta.mode() & 0o1777, meta.uid(), meta.gid()) == installed {
             set_access(&directory.0, version)?;
         }
         Ok(())
@@ -248,6 +288,17 @@ impl Merge {
             if !path.ancestors().any(|it| self.is_database(it)) {
                 self.remove_if_unchanged(&path)?;
             }
+        }
+        let gone: Vec<_> = self
+            .manifest
+            .directories
+            .extract_if(.., |it, _| it.starts_with(base) && !present.contains(it))
+            .collect();
+        for (path, _) in
+            gone.iter().rev().filter(|(path, _)| !path.ancestors().any(|it| self.is_database(it)))
+        {
+            // Only an empty one goes.
+            let _ = self.root.locate(path, false).and_then(|(_parent, entry)| fs::remove_dir(entry));
         }
         Ok(())
     }

@@ -54,9 +54,12 @@ impl Volume {
             chunks: bytes.chunks(700).map(hash).collect(),
             writable: true,
         };
-        sync(self.0.path(), &[upload], &|wanted| {
-            Ok(bytes.chunks(700).find(|it| hash(it) == wanted).unwrap().to_vec())
-        })
+        sync(
+            self.0.path(),
+            &[upload],
+            &|wanted| Ok(bytes.chunks(700).find(|it| hash(it) == wanted).unwrap().to_vec()),
+            true,
+        )
     }
 
     fn sync(&self, entries: &[(&str, &str)]) -> Vec<String> {
@@ -86,6 +89,15 @@ fn a_missing_or_empty_directory_deletes_nothing() {
     volume.sync(&[("/", "")]);
     volume.sync(&[]);
     assert_eq!(volume.read("seed").as_deref(), Some("1"));
+}
+
+#[test]
+fn a_removed_directory_goes_unless_a_container_wrote_to_it() {
+    let volume = Volume::new();
+    volume.sync(&[("/", ""), ("/a/", ""), ("/a/x", "1"), ("/b/", "")]);
+    volume.write("b/x", "mine");
+    volume.sync(&[("/", ""), ("/c", "1")]);
+    assert_eq!((volume.path("a").exists(), volume.read("b/x").as_deref()), (false, Some("mine")));
 }
 
 #[test]
@@ -133,6 +145,6 @@ fn nothing_is_written_outside_the_volume() {
 fn a_corrupt_blob_changes_nothing() {
     let volume = Volume::new();
     let upload = Upload { path: "project/app".to_owned(), chunks: vec!["0".repeat(64)], writable: true };
-    let error = sync(volume.0.path(), &[upload], &|_| Ok(vec![1])).unwrap_err();
+    let error = sync(volume.0.path(), &[upload], &|_| Ok(vec![1]), true).unwrap_err();
     assert!(error.to_string().contains("checksum mismatch") && !volume.path("").exists());
 }

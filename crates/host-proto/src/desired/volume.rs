@@ -157,12 +157,17 @@ pub struct Upload {
     /// Its path in the volume.
     pub path: String,
     /// SHA-256 of the blobs that form its tar archive, whose one top-level entry is `root`.
-    /// Empty: only a directory is created.
+    /// A FIFO entry marks a path that is left as it is. Empty: only a directory is created.
     #[serde(default)]
     pub chunks: Vec<String>,
     /// Whether a container can write to it.
     #[serde(default)]
     pub writable: bool,
+}
+
+impl Upload {
+    /// The directory for uploads that never change, each under its own hash. The agent removes those that are not listed.
+    pub const SNAPSHOTS: &str = "snapshots";
 }
 
 #[cfg(test)]

@@ -102,7 +102,11 @@ impl Replica {
     /// Whether it has exited with 0 and its release counts that as success.
     pub fn is_completed(&self, release: &super::Release) -> bool {
         let exited = |it: &ReplicaReport| it.state == ReplicaState::Exited && it.exit_code == Some(0);
-        release.spec.can_complete() && self.report.as_ref().is_some_and(exited)
+        // A one-shot replica gets to these phases by completing, whatever becomes of its container afterwards.
+        let recorded = release.spec.one_shot
+            && matches!(self.phase, Phase::Serving | Phase::Draining)
+            && !self.is_ready();
+        recorded || (release.spec.can_complete() && self.report.as_ref().is_some_and(exited))
     }
 
     /// Whether it has a check.

@@ -57,6 +57,11 @@ pub fn subpath(relative: &str) -> String {
     parts.join("/")
 }
 
+/// Whether one subpath contains the other.
+pub fn overlaps(a: &str, b: &str) -> bool {
+    std::path::Path::new(a).starts_with(b) || std::path::Path::new(b).starts_with(a)
+}
+
 /// The normalized relative path of a [`subpath`].
 pub fn relative_path(subpath: &str) -> String {
     let (root, rest) = subpath.split_at(subpath.find('/').unwrap_or(subpath.len()));

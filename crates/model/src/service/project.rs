@@ -74,6 +74,9 @@ pub struct VolumeSpec {
     /// Its exact name at the engine, and who creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine_name: Option<(VolumeOrigin, String)>,
+    /// On a host only: the services whose data is in this copy, each with its subpath (empty for the whole volume).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub claims: BTreeSet<(String, String)>,
 }
 
 impl VolumeSpec {

@@ -43,7 +43,12 @@ pub(super) fn replica(
         .map(|mount| {
             let source = source(project, release, &mount.source, host, &mut files);
             let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
-            wire::Mount { source, target: mount.target.clone(), read_only, options: mount_options(mount) }
+            wire::Mount {
+                source,
+                target: mount.target.clone(),
+                read_only,
+                options: mount_options(container, mount),
+            }
         })
         .collect();
     let mut spec = wire::ReplicaSpec {
@@ -56,6 +61,8 @@ pub(super) fn replica(
         name: super::container_name(&project.project.name, &service.name, replica.number, &replica.id),
         spec_hash: spec_hash(&release.container_hash, replica.addresses.iter().map(|it| &it.network_id)),
         desired: match replica.phase {
+            // If its container is pruned, the new one must not run the job again.
+            _ if release.spec.one_shot && replica.is_completed(release) => wire::DesiredRun::Stopped,
             Phase::Preparing => wire::DesiredRun::Stopped,
             Phase::Starting | Phase::Serving | Phase::Draining | Phase::Removing => wire::DesiredRun::Running,
         },
@@ -151,11 +158,14 @@ fn image(spec: &ServiceSpec, host: &Host) -> wire::Image {
     }
 }
 
-fn mount_options(mount: &model::service::Mount) -> wire::MountOptions {
+fn mount_options(
+    container: &model::service::ContainerSpec,
+    mount: &model::service::Mount,
+) -> wire::MountOptions {
     let none = wire::MountOptions::default();
     match mount.source {
         MountSource::Volume { no_copy, .. } => {
-            wire::MountOptions { no_copy, subpath: mount.subpath.clone(), ..none }
+            wire::MountOptions { no_copy, subpath: super::uploads::subpath(container, mount), ..none }
         }
         MountSource::HostPath { create, .. } => {
             wire::MountOptions { create, propagation: mount.propagation.clone(), ..none }

@@ -22,7 +22,7 @@ pub enum ProjectWrite {
     Network(NetworkPlace),
     /// A network gives up its place.
     Leave(NetworkId),
-    /// A volume got a place.
+    /// A volume got a place, or another claim.
     Volume(VolumePlace),
     /// A replica is to be.
     Add(Box<Replica>),
@@ -257,7 +257,8 @@ fn insert_network(db: &Db<'_>, place: &NetworkPlace) -> Result<(), StoreError> {
 }
 
 fn insert_volume(db: &Db<'_>, place: &VolumePlace) -> Result<(), StoreError> {
-    let sql = "INSERT INTO volume_place (id, project_id, host_id, spec, doomed, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+    let sql = "INSERT INTO volume_place (id, project_id, host_id, spec, doomed, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+               ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
     db.conn.prepare_cached(sql)?.execute((
         place.id.as_str(),
         place.project_id.as_str(),

@@ -1,49 +1,57 @@
 //! Attaches uploaded content to the relative bind mounts of a project, and describes them for the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use api::uploads::Upload;
 use host_proto::desired::is_sha256;
 use host_proto::limits::{MAX_BLOB, MAX_UPLOAD};
-use model::compose::Project;
+use model::compose::{Project, Service};
+use model::hosting::ProjectWorld;
 use model::service::bind::{self, Archive};
 use model::service::{ContainerSpec, Mount, MountSource, Shared, VolumeSpec};
 
 use super::DeployError;
 
-/// Gives each mount its archive. Uploads that no container can change move to the volume that ties a service to no host.
+/// Gives each mount its archive.
 pub(super) fn attach(project: &mut Project, uploads: &BTreeMap<String, Upload>) -> Result<(), DeployError> {
     let archives = uploads.iter().map(|(path, upload)| Ok((bind::subpath(path), archive(path, upload)?)));
     let archives: BTreeMap<String, Archive> = archives.collect::<Result<_, DeployError>>()?;
-    let mounts = project.services.iter().flat_map(|it| &it.spec.container.mounts);
-    let writable: Vec<String> =
-        mounts.filter(|it| !it.read_only).filter_map(Mount::bind_subpath).map(str::to_owned).collect();
-    let upload_volume = VolumeSpec { name: bind::UPLOAD_VOLUME.to_owned(), ..VolumeSpec::default() };
     for service in &mut project.services {
         let container = &mut service.spec.container;
-        for mount in &mut container.mounts {
-            let Some((path, archive)) = mount.bind_subpath().and_then(|it| archives.get_key_value(it)) else {
-                continue;
-            };
-            container.uploads.insert(path.clone(), archive.clone());
-            let overlaps =
-                |other: &String| Path::new(path).starts_with(other) || Path::new(other).starts_with(path);
-            if archive.files > 0 && !writable.iter().any(overlaps) {
-                mount.source = MountSource::Volume { volume: upload_volume.name.clone(), no_copy: true };
-                if !project.volumes.contains(&upload_volume) {
-                    project.volumes.push(upload_volume.clone());
-                }
-            }
-        }
-        if !container.uploads.is_empty() {
-            service.spec.shared = Shared::of(container, &project.networks, &project.volumes);
-            if !service.explicit_order {
-                service.spec.update.order = service.spec.default_order();
-            }
+        let used = container.mounts.iter().filter_map(|it| archives.get_key_value(it.bind_subpath()?));
+        container.uploads = used.map(|(path, archive)| (path.clone(), archive.clone())).collect();
+        if !container.uploads.is_empty() && !service.explicit_order {
+            service.spec.update.order = service.spec.default_order();
         }
     }
     Ok(())
+}
+
+/// Moves uploads that no container can change, or ever could, to the volume that ties a service to no host.
+pub(super) fn separate_read_only(world: &ProjectWorld, services: &mut [Service]) {
+    let mounts = services.iter().flat_map(|it| &it.spec.container.mounts);
+    let writable: Vec<String> =
+        mounts.filter(|it| !it.read_only).filter_map(Mount::bind_subpath).map(str::to_owned).collect();
+    let data = world.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME && !it.doomed);
+    let claimed: Vec<&String> = data.flat_map(|it| &it.spec.claims).map(|(_, path)| path).collect();
+    let mut volumes = world.project.volumes.clone();
+    volumes.push(VolumeSpec { name: bind::UPLOAD_VOLUME.to_owned(), ..VolumeSpec::default() });
+    for spec in services.iter_mut().map(|it| &mut it.spec).filter(|it| !it.container.uploads.is_empty()) {
+        for mount in &mut spec.container.mounts {
+            let Some((path, archive)) =
+                mount.bind_subpath().and_then(|it| spec.container.uploads.get_key_value(it))
+            else {
+                continue;
+            };
+            if archive.files > 0
+                && !claimed.contains(&path)
+                && !writable.iter().any(|other| bind::overlaps(path, other))
+            {
+                mount.source = MountSource::Volume { volume: bind::UPLOAD_VOLUME.to_owned(), no_copy: true };
+            }
+        }
+        spec.shared = Shared::of(&spec.container, &world.project.networks, &volumes);
+    }
 }
 
 fn archive(path: &str, upload: &Upload) -> Result<Archive, DeployError> {

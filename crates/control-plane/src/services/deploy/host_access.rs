@@ -14,7 +14,7 @@ pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
     let mut refused = Vec::new();
     for service in &mut project.services {
         let needs = service.spec.needed_host_access();
-        service.spec.host_access = allowed && !needs.is_empty();
+        service.spec.host_access = allowed && !describe(&service.spec).is_empty();
         let opted_in = |need: &HostAccess| service.allow_host_paths && matches!(need, HostAccess::Path(_));
         if !allowed && !needs.iter().all(opted_in) {
             refused.push(format!(
@@ -33,7 +33,14 @@ pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
 
 /// What a service needs host access for.
 pub(super) fn describe(spec: &ServiceSpec) -> String {
-    spec.needed_host_access().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    // Only the host knows whether an existing volume is one of its paths.
+    let existing = spec
+        .shared
+        .volumes
+        .iter()
+        .filter_map(|it| it.engine_name.as_ref())
+        .map(|(_, name)| format!("volume {name} if it is a host path"));
+    spec.needed_host_access().iter().map(ToString::to_string).chain(existing).collect::<Vec<_>>().join(", ")
 }
 
 /// The audit entry of a deployment, with the host access of each service that it changes.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId};
 use model::hosting::{Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace};
-use model::service::{Order, Scale, ServiceSpec, Spread, bind};
+use model::service::{Order, Scale, ServiceSpec, Spread};
 use scheduler::blocks::parted;
 use scheduler::left::{self, Left};
 use scheduler::{HostView, place, words};
@@ -119,13 +119,7 @@ impl Planned {
 
     /// What several replicas with volumes have to do with each other.
     fn shared_volumes(&self) -> Option<String> {
-        let volumes: Vec<&str> = self
-            .release
-            .iter()
-            .filter(|it| it.spec.scale != Scale::Global)
-            .flat_map(|it| it.spec.volumes())
-            .filter(|it| *it != bind::UPLOAD_VOLUME)
-            .collect();
+        let volumes: Vec<&str> = self.release.iter().flat_map(|it| it.spec.shared_data_volumes()).collect();
         let words =
             model::service::shared_volumes(self.after(), &volumes, self.hosts.first().map(String::as_str))?;
         Some(format!("{}: {words}", self.service.name))
@@ -148,7 +142,9 @@ impl Services {
         project.volumes.clone_from(&wish.compose.volumes);
         let mut world = ProjectWorld { project: project.clone(), ..rows };
         let mut planned = Vec::new();
-        for wished in in_order(&self.with_host_ports(&world, &wish.compose.services).await?) {
+        let mut services = self.with_host_ports(&world, &wish.compose.services).await?;
+        super::binds::separate_read_only(&world, &mut services);
+        for wished in in_order(&services) {
             planned.push(planned_service(&world, wished, files, wish.force)?);
         }
         for service in &world.services {
@@ -298,7 +294,11 @@ fn unknown(world: &ProjectWorld, view: &HostView) -> Option<String> {
 fn kept_options(world: &ProjectWorld, planned: &Planned) -> Vec<String> {
     let wanted = planned.release.iter().flat_map(|it| &it.spec.shared.volumes);
     let other = wanted.filter(|wanted| {
-        let is_other = |it: &VolumePlace| it.spec.name == wanted.name && it.spec != **wanted && !it.doomed;
+        let is_other = |it: &VolumePlace| {
+            it.spec.name == wanted.name
+                && (&it.spec.options, &it.spec.driver) != (&wanted.options, &wanted.driver)
+                && !it.doomed
+        };
         world.volumes.iter().any(is_other)
     });
     let words = other.map(|it| {

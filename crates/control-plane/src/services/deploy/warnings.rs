@@ -22,6 +22,9 @@ pub(super) fn about_hosts(
                 "the agent on {host} ignores some container options; upgrade it and deploy with --force"
             ));
         }
+        if outdated && world.replicas_of(&service.id).any(|it| it.host_id == view.host.id) {
+            warnings.push(format!("the agent on {host} deletes the data in an image's VOLUME when it replaces a container; upgrade it first"));
+        }
         for network in release.spec.shared.networks.iter().filter(|it| it.external) {
             let name = network.global_name(&world.project.name);
             if !view.blocks.shared.contains_key(&name)
@@ -31,6 +34,16 @@ pub(super) fn about_hosts(
                     "external network {name} is created on {host}; only Muster projects can share it"
                 ));
             }
+        }
+    }
+    for volume in &release.spec.shared.volumes {
+        let name = |it: &model::service::VolumeSpec| it.engine_name.clone().map(|(_, name)| name);
+        if world
+            .volumes
+            .iter()
+            .any(|it| it.spec.name == volume.name && !it.doomed && name(&it.spec) != name(volume))
+        {
+            warnings.push(format!("volume {} keeps its Docker volume and data; to switch to another, give it a new key under volumes:", volume.name));
         }
     }
     for home in world.replicas_of(&service.id).filter_map(|it| anonymous::home(world, service, it.number)) {

@@ -86,6 +86,13 @@ impl Packer<'_> {
     }
 
     fn add(&mut self, relative: &str, name: &str) -> io::Result<()> {
+        if self.is_excluded(relative) {
+            // Without this marker the host would delete what an earlier release uploaded there.
+            let mut marker = Header::new_gnu();
+            marker.set_entry_type(EntryType::Fifo);
+            marker.set_size(0);
+            return self.archive.append_data(&mut marker, name, io::empty());
+        }
         let path = self.directory.join(relative);
         let at = |error: io::Error| io::Error::new(error.kind(), format!("{relative}: {error}"));
         // Docker follows links on the way to a mount source, and leaves those inside it alone.
@@ -108,7 +115,7 @@ impl Packer<'_> {
             {
                 children.clear();
             }
-            children.retain(|child| !self.is_excluded(&format!("{relative}/{child}")));
+
             return children
                 .iter()
                 .try_for_each(|child| self.add(&format!("{relative}/{child}"), &format!("{name}/{child}")));
