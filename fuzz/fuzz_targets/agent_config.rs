@@ -1,0 +1,18 @@
+//! Agent configurations: any text can be validated, masked, rendered with secrets and compared with any report.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use model::config::{ConfigFile, ConfigFiles, check, drift};
+use model::{redact, secret};
+
+fuzz_target!(|texts: (&str, &str, bool)| {
+    let (text, other, json) = texts;
+    redact::redact(text);
+    assert!(redact::abbreviate(&redact::redact_message(text), 64).len() <= 64);
+    let files =
+        |text| ConfigFiles::try_new([ConfigFile::new(if json { "a.json" } else { "a.yaml" }, None, text)]);
+    let (Ok(offered), Ok(reported)) = (files(text), files(other)) else { return };
+    check(&offered);
+    drift(&offered, &reported.to_wire());
+    let _ = secret::render(&offered, |_| Some(other));
+});
