@@ -28,9 +28,9 @@ test: ## everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-lint: ## formatting, clippy, licences and sources of dependencies, the repository's own rules
+lint: ## formatting, clippy, Ruff, licences and sources of dependencies, the repository's own rules
 	@tools/bootstrap lint
-	@tools/test fmt clippy deny tidy
+	@tools/test fmt ruff clippy deny tidy
 
 console: ## types, unit tests and build of the console
 	@tools/bootstrap run

@@ -4,7 +4,6 @@ One thread drives both ends. Short rounds alternate between the two ports, so th
 
 import contextlib
 import os
-import socket
 import statistics
 import sys
 import time
@@ -56,7 +55,7 @@ def compare(name: str, measure: Callable[[Port], float], ports: list[Port], roun
         for port in ports if number % 2 else reversed(ports):
             results[port].append(measure(port))
     ours, dockers = results.values()
-    ratio = statistics.median(a / b for a, b in zip(ours, dockers))
+    ratio = statistics.median(a / b for a, b in zip(ours, dockers, strict=False))
     print(f"| {name} | {statistics.median(ours):,.1f} | {statistics.median(dockers):,.1f} | {ratio:.2f} |")
     return ratio
 

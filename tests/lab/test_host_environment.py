@@ -32,7 +32,10 @@ def test_flushed_docker_rules_show_in_hosts_list_and_show_until_docker_restarts(
     ground = OneHost(world, engine)
     host, plane = ground.host, ground.plane
     plane.deployed("page", projects.page())
-    is_clean = lambda: (seen := plane.host(host.name))["in_sync"] and not seen["problems"]
+
+    def is_clean():
+        return (seen := plane.host(host.name))["in_sync"] and not seen["problems"]
+
     for flush in ("nft flush ruleset", "iptables -F", "iptables -t nat -F"):
         wait_for("a host without problems", is_clean, 60)
         # The new agent has never seen the rules itself.
@@ -115,11 +118,11 @@ def test_logs_follow_delivers_every_line_or_a_gap_marker_under_fast_rotation(wor
         follower = ground.plane.follow("logs", name)
         follower.line("line 0")
         ground.inside("logs", name, "touch", "/go")
-        wait_for(f"the last line of {name}", lambda: any(f"line {last}" in line for line in follower.lines[-3:]), 45)
+        wait_for(f"the last line of {name}", lambda follower=follower: any(f"line {last}" in line for line in follower.lines[-3:]), 45)
         follower.stop()
         events = re.findall(r"line (\d+)|log gap", "\n".join(follower.lines))
         numbers = [int(event) for event in events if event]
         check(numbers == sorted(set(numbers)), f"{name}: lines repeat or are out of order")
-        equal([(a, b) for a, b in zip(events, events[1:]) if a and b and int(b) != int(a) + 1], [], f"{name}: unmarked gaps")
+        equal([(a, b) for a, b in zip(events, events[1:], strict=False) if a and b and int(b) != int(a) + 1], [], f"{name}: unmarked gaps")
         if name == "kept":
             equal((len(numbers), len(events)), (last + 1, last + 1), "lines, and lines with markers, when the engine keeps all")

@@ -75,7 +75,10 @@ def test_a_published_port_has_no_gap_while_agent_netd_and_engine_restart(world: 
 def test_a_published_port_skips_an_unhealthy_replica_without_the_control_plane(world: World) -> None:
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page(replicas=2))
-    answers = lambda: {ground.page(PORT, "/cgi-bin/who", seconds=2) for _ in range(4)}
+
+    def answers():
+        return {ground.page(PORT, "/cgi-bin/who", seconds=2) for _ in range(4)}
+
     wait_for("both replicas", lambda: len(answers() - {None}) == 2, 20)
     ground.plane.stop()
     ground.host.run("docker", "exec", ground.ours("page")[0]["Id"], "rm", "/www/healthz")
