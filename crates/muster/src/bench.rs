@@ -42,17 +42,17 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Put one kind of load on a server; without --url on one that is started for it
+    /// Run one workload against a server; starts its own server unless --url is set
     Load(LoadArgs),
-    /// Measure Muster beside another server, in turns, and print a table
+    /// Benchmark Muster and a baseline server in alternating runs and print a table
     Compare(compare::CompareArgs),
-    /// Bring up a server with simulated hosts and measure what a host costs it
+    /// Start a server with simulated hosts and measure its resource usage per host
     Hosts(hosts::HostsArgs),
-    /// Run replicas on this machine's engine and measure what an agent costs that has nothing to do
+    /// Measure an idle host agent's resource usage with replicas on the local container engine
     Reconcile(engine::ReconcileArgs),
-    /// Measure how long it takes until a deployment runs on this machine's engine, beside docker run
+    /// Measure deployment startup time on the local container engine, compared with docker run
     Start(engine::StartArgs),
-    /// Become a program that ends with this benchmark
+    /// Execute a command that terminates when the benchmark exits
     #[command(hide = true)]
     Held(process::HeldArgs),
 }
@@ -62,46 +62,47 @@ enum Command {
 struct LoadArgs {
     #[arg(value_enum)]
     mode: Mode,
-    /// OpAMP endpoint of the server (http, https, ws or wss); a `muster server` is started if absent
+    /// OpAMP endpoint (http, https, ws or wss); starts a `muster server` if omitted
     #[arg(long)]
     url: Option<String>,
-    /// Process id of the server, to measure its processor time and memory
+    /// Server PID, for measuring CPU time and memory
     #[arg(long, requires = "url")]
     pid: Option<u32>,
     /// Enrolment token, sent as `Authorization: Bearer`
     #[arg(long, requires = "url", env = "MUSTER_BENCH_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// PEM file with the authority that signed the server's certificate
+    /// CA certificate (PEM) for verifying the server
     #[arg(long, requires = "url")]
     ca_file: Option<PathBuf>,
-    /// URL of Muster's console, to measure how quickly the API answers meanwhile
+    /// Muster console URL, for measuring API latency under load
     #[arg(long, requires = "url", requires = "api_password")]
     api_url: Option<String>,
-    /// Password of the user `admin`
+    /// Password for the `admin` user
     #[arg(long, env = "MUSTER_BENCH_PASSWORD", hide_env_values = true)]
     api_password: Option<String>,
-    /// Where the yardstick is told to push a configuration to all of its agents
+    /// Baseline server URL that triggers a configuration push to all its agents
     #[arg(long, requires = "url")]
     push_url: Option<String>,
     /// Start the server with TLS
     #[arg(long, conflicts_with = "url")]
     tls: bool,
-    /// Agents at the same time [default: by mode: idle 5000, fleet 15000, push 8000, inventory 100000, joins 64, else 256]
+    /// Number of concurrent agents [default: idle 5000, fleet 15000, push 8000, inventory 100000, joins 64, other modes
+    /// 256]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     agents: Option<u32>,
-    /// Seconds of load [default: 5, fleet 60]
+    /// Duration in seconds [default: 5, or 60 in fleet mode]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: Option<u32>,
-    /// Seconds between two heartbeats of an agent of the fleet
+    /// Heartbeat interval in fleet mode, in seconds
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     interval: u32,
-    /// Threads of the load generator; one leaves most of a small machine to the server
+    /// Number of load generator threads; 1 leaves most of a small machine's CPU to the server
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     threads: u16,
-    /// Permit a target that is not on this machine. Only for servers of your own
+    /// Allow a remote target; use only with servers you own
     #[arg(long)]
     yes: bool,
-    /// Print the figures as JSON
+    /// Print results as JSON
     #[arg(long)]
     json: bool,
 }

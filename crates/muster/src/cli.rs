@@ -43,10 +43,10 @@ pub(crate) struct Cli {
 /// Flags that can stand anywhere on the command line.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Global {
-    /// Show more: the server's debug log, or a command's exchange with the server (secrets masked)
+    /// Enable debug output: server debug logs, or client requests and responses (secrets masked)
     #[arg(long, global = true, env = "MUSTER_DEBUG")]
     pub(crate) debug: bool,
-    /// The context to use instead of the current one: see muster context
+    /// Context to use instead of the current one; see muster context
     #[arg(long, global = true, env = "MUSTER_CONTEXT", value_name = "NAME", add = names(Noun::Context))]
     pub(crate) context: Option<String>,
 }
@@ -159,33 +159,33 @@ pub(crate) enum Command {
 /// `muster server`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServerArgs {
-    /// Where everything is kept; made on the first start
+    /// Data directory, created on first start
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
-    /// Where agents connect
+    /// Listen address for OpAMP agents
     #[arg(long, env = "MUSTER_OPAMP_LISTEN", default_value = "0.0.0.0:4320", value_name = "ADDRESS")]
     pub(crate) opamp_listen: String,
-    /// Where console and API are
+    /// Listen address for the console and API
     #[arg(long, env = "MUSTER_LISTEN", default_value = "0.0.0.0:5050", value_name = "ADDRESS")]
     pub(crate) listen: String,
     #[command(flatten)]
     pub(crate) common: CommonArgs,
-    /// No TLS; only with loopback addresses
+    /// Disable TLS (loopback addresses only)
     #[arg(long, env = "MUSTER_INSECURE_HTTP")]
     pub(crate) insecure_http: bool,
-    /// The console's URL as people and agents see it, such as https://muster.example.org
+    /// External console URL for users and agents, such as https://muster.example.org
     #[arg(long, env = "MUSTER_PUBLIC_URL", value_name = "URL")]
     pub(crate) public_url: Option<String>,
-    /// Certificate chain of your own, PEM; read again when it changes
+    /// TLS certificate chain (PEM), reloaded on change
     #[arg(long, env = "MUSTER_TLS_CERT", value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// Its private key, PEM
+    /// TLS private key (PEM)
     #[arg(long, env = "MUSTER_TLS_KEY", value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// Let everybody who reaches the console's port read /metrics, without a token
+    /// Serve /metrics on the console port without authentication
     #[arg(long, env = "MUSTER_PUBLIC_METRICS")]
     pub(crate) public_metrics: bool,
-    /// Address or network of a reverse proxy whose X-Forwarded headers are believed; can be given several times
+    /// Trust X-Forwarded headers from this reverse proxy address or network (repeatable)
     #[arg(long, env = "MUSTER_TRUSTED_PROXY", value_name = "CIDR", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
 }
@@ -193,34 +193,34 @@ pub(crate) struct ServerArgs {
 /// What `server` and `dev` share.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommonArgs {
-    /// Key that secrets are sealed with; master.key in the data directory if absent. Keep it off your back-ups
+    /// Encryption key for secrets; keep it out of backups [default: master.key in the data directory]
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Largest OpAMP message after decompression, up to 64MiB
+    /// Maximum decompressed OpAMP message size, up to 64MiB
     #[arg(long, env = "MUSTER_MAX_MESSAGE", default_value = "16MiB", value_name = "SIZE")]
     pub(crate) max_message: String,
-    /// How many agents may be known; 0: as many as come
+    /// Maximum number of registered agents; 0 for no limit
     #[arg(long, env = "MUSTER_MAX_AGENTS", default_value_t = 0, value_name = "COUNT", value_parser = count)]
     pub(crate) max_agents: u64,
-    /// How long a disconnected agent is remembered (90s, 15m, 12h, 30d); 0: for ever
+    /// Retention period for disconnected agents (90s, 15m, 12h, 30d); 0 keeps them forever
     #[arg(long, env = "MUSTER_AGENT_EXPIRY", default_value = "30d", value_name = "DURATION")]
     pub(crate) agent_expiry: String,
-    /// How long a rollout waits for agents that left before they answered (90s, 15m, 12h); 0: without end
+    /// How long a rollout waits for agents that disconnect before responding (90s, 15m, 12h); 0 for no limit
     #[arg(long, env = "MUSTER_ROLLOUT_PATIENCE", default_value = "5m", value_name = "DURATION")]
     pub(crate) rollout_patience: String,
-    /// Addresses that networks of projects are made of, a /16 or larger
+    /// Address pool for project networks, /16 or larger
     #[arg(long, env = "MUSTER_NETWORK_RANGE", default_value = control_plane::config::DEFAULT_NETWORK_RANGE, value_name = "CIDR")]
     pub(crate) network_range: String,
-    /// Addresses that are reserved for a network between hosts, which there is not yet, a /24 or larger
+    /// Address pool reserved for cross-host networking (not implemented), /24 or larger
     #[arg(long, env = "MUSTER_MESH_RANGE", default_value = control_plane::config::DEFAULT_MESH_RANGE, value_name = "CIDR")]
     pub(crate) mesh_range: String,
-    /// Threads that serve agents; as many as there are cores if absent
+    /// Number of threads serving agents [default: number of CPU cores]
     #[arg(long, env = "MUSTER_AGENT_THREADS", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) agent_threads: Option<u16>,
-    /// Write addresses and first logins as JSON to this file (mode 0600) once the server listens
+    /// Write addresses and initial credentials to this JSON file (mode 0600) once the server is listening
     #[arg(long, env = "MUSTER_READY_FILE", value_name = "FILE")]
     pub(crate) ready_file: Option<PathBuf>,
-    /// How logs look
+    /// Log format
     #[arg(long, env = "MUSTER_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
 }
@@ -228,19 +228,19 @@ pub(crate) struct CommonArgs {
 /// `muster dev`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DevArgs {
-    /// Where everything is kept
+    /// Data directory
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./var/dev")]
     pub(crate) data_dir: PathBuf,
-    /// Where agents connect; another port is taken if this one is not free
+    /// Listen address for OpAMP agents; falls back to a free port if in use
     #[arg(long, env = "MUSTER_OPAMP_LISTEN", default_value = "127.0.0.1:4320", value_name = "ADDRESS")]
     pub(crate) opamp_listen: String,
-    /// Where console and API are; another port is taken if this one is not free
+    /// Listen address for the console and API; falls back to a free port if in use
     #[arg(long, env = "MUSTER_LISTEN", default_value = "127.0.0.1:5050", value_name = "ADDRESS")]
     pub(crate) listen: String,
-    /// Start no demo agent
+    /// Do not start the demo agent
     #[arg(long, env = "MUSTER_NO_DEMO_AGENT")]
     pub(crate) no_demo_agent: bool,
-    /// Do not make this machine a host, even when it has a container engine (that of DOCKER_HOST, or the usual one)
+    /// Do not add this machine as a host, even if it has a container engine (DOCKER_HOST or the default socket)
     #[arg(long, env = "MUSTER_NO_DEMO_HOST")]
     pub(crate) no_demo_host: bool,
     #[command(flatten)]
@@ -250,13 +250,13 @@ pub(crate) struct DevArgs {
 /// Which server to talk to.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Connection {
-    /// The server's URL; the current context's if absent
+    /// Server URL [default: from the current context]
     #[arg(long, env = "MUSTER_URL", value_name = "URL")]
     pub(crate) url: Option<String>,
-    /// API token; the context's if absent
+    /// API token [default: from the current context]
     #[arg(long, env = "MUSTER_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// SHA-256 of the server's or its authority's public key, as the server prints it
+    /// SHA-256 fingerprint of the server or CA public key, as printed by the server
     #[arg(long, env = "MUSTER_FINGERPRINT", value_name = "HEX")]
     pub(crate) fingerprint: Option<String>,
 }
@@ -264,19 +264,19 @@ pub(crate) struct Connection {
 /// `muster login`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LoginArgs {
-    /// The server's URL, such as https://muster.example.org:5050
+    /// Server URL, such as https://muster.example.org:5050
     #[arg(env = "MUSTER_URL", value_name = "URL")]
     pub(crate) url: String,
-    /// User name
+    /// Username
     #[arg(long, short, default_value = "admin")]
     pub(crate) user: String,
-    /// Read the password from standard input, not from the terminal
+    /// Read the password from standard input instead of prompting
     #[arg(long)]
     pub(crate) password_stdin: bool,
-    /// SHA-256 of the server's or its authority's public key, as the server prints it
+    /// SHA-256 fingerprint of the server or CA public key, as printed by the server
     #[arg(long, env = "MUSTER_FINGERPRINT", value_name = "HEX")]
     pub(crate) fingerprint: Option<String>,
-    /// Leave the current context as it is; commands reach this server with --context
+    /// Do not switch to the new context; select it with --context
     #[arg(long)]
     pub(crate) keep_current: bool,
 }
@@ -300,17 +300,17 @@ pub(crate) struct AdminArgs {
 /// What to do at the machine.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminVerb {
-    /// Print a new password for a user and end the user's sessions
+    /// Reset a user's password, print it and end the user's sessions
     ResetLogin(ResetLogin),
 }
 
 /// `muster admin reset-login`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ResetLogin {
-    /// The server's data directory
+    /// Server data directory
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
-    /// The user
+    /// Username
     #[arg(long, short, default_value = "admin")]
     pub(crate) user: String,
 }
@@ -318,7 +318,7 @@ pub(crate) struct ResetLogin {
 /// `muster completion`.
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArgs {
-    /// The shell
+    /// Shell to generate completions for
     #[arg(value_enum)]
     pub(crate) shell: clap_complete::Shell,
 }
@@ -326,10 +326,10 @@ pub(crate) struct CompletionArgs {
 /// Whether a change is made, asked about, or only shown.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Consent {
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Show what would be done and stop
+    /// Show the changes without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -337,7 +337,7 @@ pub(crate) struct Consent {
 /// How to print.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Output {
-    /// Table for people, json and yaml as the API has it, name for scripts
+    /// Output format
     #[arg(long = "output", short = 'o', value_enum, default_value_t = Format::Table)]
     pub(crate) format: Format,
 }
@@ -345,13 +345,13 @@ pub(crate) struct Output {
 /// A way to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people; may change.
+    /// Human-readable table; layout may change
     Table,
-    /// The API's JSON; stable.
+    /// API response as JSON; stable
     Json,
-    /// The same as YAML.
+    /// API response as YAML
     Yaml,
-    /// Ids only, one per line.
+    /// IDs only, one per line, for scripts
     Name,
 }
 

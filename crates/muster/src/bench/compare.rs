@@ -21,19 +21,19 @@ use super::{
 /// What to compare.
 #[derive(Debug, clap::Args)]
 pub(super) struct CompareArgs {
-    /// The other server: a program that prints `listening on ADDRESS` and answers on /v1/opamp
+    /// Baseline server binary; must print `listening on ADDRESS` and serve /v1/opamp
     #[arg(long, default_value = "interop/.cache/bin/benchserver")]
     yardstick: PathBuf,
-    /// The `muster` program to measure [default: this one]
+    /// Muster binary to benchmark [default: this binary]
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Rounds; the table shows medians
+    /// Number of rounds; the table shows medians
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=99))]
     rounds: u16,
-    /// Only these loads
+    /// Run only these workloads
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Mode>,
-    /// One short round, to see that everything works; its figures mean nothing
+    /// Run one short round as a smoke test; results are not meaningful
     #[arg(long)]
     quick: bool,
 }

@@ -12,13 +12,13 @@ use std::{io::Write, path::PathBuf, time::Duration};
 /// Where both measure.
 #[derive(Debug, clap::Args)]
 struct EngineArgs {
-    /// The container engine's socket
+    /// Container engine socket
     #[arg(long, default_value = "/var/run/docker.sock", value_name = "SOCKET")]
     docker: PathBuf,
-    /// An image that the engine has, with `sleep` in it
+    /// Local image that contains `sleep`
     #[arg(long)]
     image: String,
-    /// Only a little of it, to see that everything works; the figures mean nothing
+    /// Run a short smoke test; results are not meaningful
     #[arg(long)]
     quick: bool,
 }
@@ -28,10 +28,10 @@ struct EngineArgs {
 pub(super) struct ReconcileArgs {
     #[command(flatten)]
     engine: EngineArgs,
-    /// Replicas that run
+    /// Number of replicas
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=250))]
     replicas: u32,
-    /// Seconds for which nothing happens; a pass begins each 30
+    /// Idle duration in seconds; reconciliation runs every 30 seconds
     #[arg(long, default_value_t = 310, value_parser = clap::value_parser!(u32).range(31..=3_600))]
     seconds: u32,
 }
@@ -41,7 +41,7 @@ pub(super) struct ReconcileArgs {
 pub(super) struct StartArgs {
     #[command(flatten)]
     engine: EngineArgs,
-    /// Deployments, each beside a `docker run -d`
+    /// Number of deployments, each compared with a `docker run -d`
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=100))]
     times: u32,
 }

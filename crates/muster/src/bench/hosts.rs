@@ -66,13 +66,13 @@ mod most {
 /// What to measure.
 #[derive(Debug, clap::Args)]
 pub(super) struct HostsArgs {
-    /// Simulated hosts, and as many projects
+    /// Number of simulated hosts, with one project per host
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     hosts: u16,
-    /// Seconds for which nothing happens
+    /// Idle duration in seconds
     #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: u32,
-    /// A few hosts for a moment, to see that everything works; the figures mean nothing
+    /// Run a short smoke test with a few hosts; results are not meaningful
     #[arg(long)]
     quick: bool,
 }

@@ -22,23 +22,23 @@ use super::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Mode {
-    /// Agents connect, report and then say nothing: resident bytes per agent
+    /// Agents connect, report and stay idle; measures resident memory per agent
     Idle,
-    /// Each agent sends a changed status of 456 bytes as soon as the last one is answered
+    /// Each agent sends a 456-byte status update as soon as the previous one is acknowledged
     Status,
-    /// The same with heartbeats
+    /// Like status, with heartbeats instead
     Heartbeat,
-    /// The same statuses over HTTP with keep-alive
+    /// Like status, over HTTP with keep-alive
     Http,
-    /// HTTP from agents that accept compressed answers
+    /// Like http, with agents that accept compressed responses
     HttpGzip,
-    /// New agents connect, report in full, are answered and leave
+    /// New agents connect, send a full report, receive a response and disconnect
     Joins,
-    /// Idle agents with a heartbeat per interval, spread evenly; resident bytes per agent too
+    /// Idle agents send one heartbeat per interval, evenly staggered; also measures resident memory per agent
     Fleet,
-    /// Every agent is offered a new configuration, again and again, and answers that it applied it
+    /// Every agent repeatedly receives a new configuration and reports it as applied
     Push,
-    /// A hundred thousand agents are known: how quickly the API answers
+    /// Measures API latency with 100,000 registered agents
     Inventory,
 }
 

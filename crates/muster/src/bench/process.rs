@@ -13,9 +13,9 @@ use nix::{time::ClockId, unistd::Pid};
 /// A program that is to end with the process that started it.
 #[derive(Debug, clap::Args)]
 pub(super) struct HeldArgs {
-    /// The process that started it
+    /// Parent PID
     parent: i32,
-    /// The program with its arguments
+    /// Command and arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
 }

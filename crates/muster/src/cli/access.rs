@@ -18,22 +18,22 @@ pub(crate) struct UsersArgs {
 pub(crate) enum UsersVerb {
     /// List users
     List(UsersList),
-    /// Make a user; without --password-stdin a password is made and printed, once
+    /// Create a user; without --password-stdin, generate a password and print it once
     Create(UsersCreate),
-    /// Change a user's role or password, or whether the user may sign in
+    /// Change a user's role or password, or enable or disable the user
     Set(UsersSet),
-    /// Remove a user: sessions end, API tokens are revoked
+    /// Remove a user, end their sessions and revoke their API tokens
     Rm(UsersRm),
 }
 
 /// A role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// Look.
+    /// Read-only access
     Viewer,
-    /// Change what agents get.
+    /// Change agent configurations and deploy services
     Operator,
-    /// Everything.
+    /// Full access
     Admin,
 }
 
@@ -60,9 +60,9 @@ pub(crate) struct UsersList {
 /// `muster users create`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UsersCreate {
-    /// The name to sign in with
+    /// Username
     pub(crate) name: String,
-    /// What the user may do
+    /// User role
     #[arg(long, value_enum, default_value_t = Role::Viewer)]
     pub(crate) role: Role,
     /// Read the password from standard input
@@ -79,22 +79,22 @@ pub(crate) struct UsersCreate {
 #[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
     .args(["role", "disable", "enable", "new_password", "password_stdin"])))]
 pub(crate) struct UsersSet {
-    /// The user
+    /// Username
     #[arg(add = names(Noun::User))]
     pub(crate) name: String,
-    /// What the user may do
+    /// User role
     #[arg(long, value_enum)]
     pub(crate) role: Option<Role>,
-    /// The user may not sign in; sessions end and API tokens do not work
+    /// Disable the user: block login, end sessions and reject their API tokens
     #[arg(long, conflicts_with = "enable")]
     pub(crate) disable: bool,
-    /// The user may sign in again
+    /// Re-enable the user
     #[arg(long)]
     pub(crate) enable: bool,
-    /// Make a new password and print it, once; sessions end
+    /// Generate a new password, print it once and end the user's sessions
     #[arg(long, conflicts_with = "password_stdin")]
     pub(crate) new_password: bool,
-    /// Read a new password from standard input; sessions end
+    /// Read a new password from standard input and end the user's sessions
     #[arg(long)]
     pub(crate) password_stdin: bool,
     #[command(flatten)]
@@ -106,10 +106,10 @@ pub(crate) struct UsersSet {
 /// `muster users rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UsersRm {
-    /// The user
+    /// Username
     #[arg(add = names(Noun::User))]
     pub(crate) name: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
     #[command(flatten)]
@@ -126,11 +126,11 @@ pub(crate) struct ApiTokensArgs {
 /// What to do with API tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApiTokensVerb {
-    /// List your API tokens; administrators see everybody's
+    /// List your API tokens, or all users' tokens if you are an admin
     List(ApiTokensList),
-    /// Make an API token and print it, once
+    /// Create an API token and print it once
     Create(ApiTokensCreate),
-    /// Revoke an API token: it is worth nothing at once
+    /// Revoke an API token immediately
     Revoke(ApiTokensRevoke),
 }
 
@@ -146,12 +146,12 @@ pub(crate) struct ApiTokensList {
 /// `muster api-tokens create`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApiTokensCreate {
-    /// What it is for
+    /// Label describing the token's purpose
     pub(crate) label: String,
-    /// What it may do, at most what you may
+    /// Token role; cannot exceed your own
     #[arg(long, value_enum, default_value_t = Role::Viewer)]
     pub(crate) role: Role,
-    /// How long it works (90s, 15m, 12h, 90d); until it is revoked if absent
+    /// Token lifetime (90s, 15m, 12h, 90d) [default: no expiry]
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
     #[command(flatten)]
@@ -163,10 +163,10 @@ pub(crate) struct ApiTokensCreate {
 /// `muster api-tokens revoke`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApiTokensRevoke {
-    /// The token's id, as the list shows it
+    /// Token ID, as shown by the list command
     #[arg(add = names(Noun::ApiToken))]
     pub(crate) id: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
     #[command(flatten)]
@@ -176,7 +176,7 @@ pub(crate) struct ApiTokensRevoke {
 /// `muster passwd`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PasswdArgs {
-    /// Read the current and the new password from standard input, a line each
+    /// Read the current and new passwords from standard input, one per line
     #[arg(long)]
     pub(crate) password_stdin: bool,
     #[command(flatten)]
@@ -186,26 +186,26 @@ pub(crate) struct PasswdArgs {
 /// `muster audit`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AuditArgs {
-    /// Only what this user or API token did
+    /// Filter by user or API token
     #[arg(long, value_name = "NAME", add = names(Noun::User))]
     pub(crate) actor: Option<String>,
-    /// Only this action, such as config.create, or all of a noun: config
+    /// Filter by action (config.create) or resource type (config)
     #[arg(long)]
     pub(crate) action: Option<String>,
-    /// Only this object, such as config/otel, or all of a noun: config
+    /// Filter by object (config/otel) or resource type (config)
     #[arg(long)]
     pub(crate) object: Option<String>,
-    /// Not before this moment: how long ago (30m, 2h, 7d), or such as 2026-11-30T03:04:05Z
+    /// Show entries since a relative time (30m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
     #[arg(long, value_name = "MOMENT")]
     pub(crate) since: Option<String>,
-    /// Before this moment, written the same way
+    /// Show entries before this time; same format as --since
     #[arg(long, value_name = "MOMENT")]
     pub(crate) until: Option<String>,
-    /// At most so many entries, the newest first
+    /// Maximum number of entries, newest first
     #[arg(long, value_name = "COUNT", default_value_t = 100,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: u32,
-    /// Print all entries as a file instead, the oldest first; for administrators
+    /// Export all entries to standard output, oldest first (admin only)
     #[arg(long, value_enum, value_name = "FORMAT", conflicts_with_all = ["limit", "format"])]
     pub(crate) export: Option<ExportFormat>,
     #[command(flatten)]
@@ -217,8 +217,8 @@ pub(crate) struct AuditArgs {
 /// What the file looks like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ExportFormat {
-    /// For spreadsheets.
+    /// Comma-separated values, for spreadsheets
     Csv,
-    /// A JSON object on each line.
+    /// One JSON object per line
     Ndjson,
 }

@@ -14,41 +14,41 @@ pub(crate) struct AgentArgs {
 /// What to do on this machine.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentVerb {
-    /// Make this machine a host of a control plane; `muster hosts add` prints the whole command
+    /// Join this machine to a control plane as a host; `muster hosts add` prints the full command
     Join(Box<JoinArgs>),
-    /// Run the agent: connect, and make this machine run what it should
+    /// Run the host agent: connect to the control plane and apply the desired state
     Run(Places),
-    /// Put the network in place before the container engine starts, from the copy of the last state
+    /// Restore networking from the cached state before the container engine starts
     Boot(Places),
-    /// Serve names and ports of this host's containers
+    /// Serve DNS and published ports for this host's containers
     Netd(Places),
-    /// Say how this host stands
+    /// Show this host's status
     Status(StatusArgs),
     /// Allow or deny host access: absolute bind mounts, privileged containers, devices and host namespaces
     HostAccess(HostAccessArgs),
-    /// Stop being a host; containers stay unless their removal is asked for
+    /// Leave the control plane; containers are kept unless --remove-containers is set
     Leave(LeaveArgs),
 }
 
 /// Where the agent keeps its things.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Places {
-    /// The identity of this host
+    /// Host identity file
     #[arg(long, env = "MUSTER_AGENT_IDENTITY", default_value = "/etc/5050/agent.json", value_name = "FILE")]
     pub(crate) identity: PathBuf,
-    /// What survives a reboot
+    /// Directory for persistent state
     #[arg(long, env = "MUSTER_AGENT_DATA_DIR", default_value = "/var/lib/5050", value_name = "FOLDER")]
     pub(crate) data_dir: PathBuf,
-    /// What does not survive one; in memory
+    /// In-memory directory for runtime state, lost on reboot
     #[arg(long, env = "MUSTER_AGENT_RUN_DIR", default_value = "/run/5050", value_name = "FOLDER")]
     pub(crate) run_dir: PathBuf,
-    /// The container engine's socket; DOCKER_HOST is read when this is not set
+    /// Container engine socket; falls back to DOCKER_HOST
     #[arg(long, env = "MUSTER_AGENT_DOCKER", value_name = "SOCKET")]
     pub(crate) docker: Option<String>,
-    /// What the addresses of all networks of all hosts come from
+    /// Address pool for project networks across all hosts
     #[arg(long, env = "MUSTER_AGENT_NETWORK_RANGE", default_value = "10.208.0.0/12", value_name = "BLOCK")]
     pub(crate) network_range: String,
-    /// Folders of this machine that services may mount, with all below them; repeatable
+    /// Allow services to mount this host directory and its contents (repeatable)
     #[arg(long, env = "MUSTER_AGENT_ALLOW_HOST_PATHS", value_delimiter = ',', value_name = "FOLDER")]
     pub(crate) allow_host_path: Vec<PathBuf>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Places {
 /// `muster agent join`.
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
-    /// The control plane, such as https://muster.example.org:5050
+    /// Control plane URL, such as https://muster.example.org:5050
     #[arg(long, env = "MUSTER_SERVER", value_name = "URL")]
     pub(crate) server: String,
     /// Read the join token from standard input
@@ -65,16 +65,16 @@ pub(crate) struct JoinArgs {
     /// Read the join token from a file
     #[arg(long, value_name = "FILE", conflicts_with = "token_stdin")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The control plane's certificate authority, as a file in PEM; the environment variable MUSTER_CA_PEM holds its text
+    /// Control plane CA certificate file (PEM); alternatively, set MUSTER_CA_PEM to its contents
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
-    /// SHA-256 of the public key of the control plane's certificate authority, in hexadecimal
+    /// SHA-256 fingerprint of the control plane CA's public key, in hex
     #[arg(long, value_name = "HASH")]
     pub(crate) pin: Option<String>,
-    /// What to call this host; its hostname by default
+    /// Name for this host [default: its hostname]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Start the agent now and at each boot, where systemd runs
+    /// Start the agent and enable it at boot (systemd only)
     #[arg(long)]
     pub(crate) start: bool,
     #[command(flatten)]
@@ -91,10 +91,10 @@ pub(crate) struct StatusArgs {
 /// `muster agent leave`.
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
-    /// Remove this host's containers and networks too; volumes always stay
+    /// Also remove this host's containers and networks; volumes are always kept
     #[arg(long)]
     pub(crate) remove_containers: bool,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]

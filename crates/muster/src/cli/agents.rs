@@ -18,52 +18,51 @@ pub(crate) struct AgentsArgs {
 pub(crate) enum AgentsVerb {
     /// List agents
     List(AgentsList),
-    /// Show one agent in full
+    /// Show agent details
     Show(AgentsShow),
-    /// Show what happened to an agent, and who or what caused it
+    /// Show an agent's events and their causes
     Timeline(AgentsShow),
-    /// Print what an agent and the server say to each other, from now on
+    /// Stream live messages between an agent and the server
     Messages(AgentsShow),
-    /// Set and remove labels of an agent
+    /// Set or remove an agent's labels
     Label(AgentsLabel),
-    /// Pin an agent to a revision, whatever is assigned to it
+    /// Pin an agent to a revision, overriding its assignments
     Override(AgentsOverride),
-    /// Let an agent follow its assignments again
+    /// Remove an agent's override so that its assignments apply
     Unset(AgentsUnset),
 }
 
 /// `muster agents list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsList {
-    /// Only agents with these attributes: `service.name=web,env in (prod,stage),!canary`
+    /// Filter by selector, such as `service.name=web,env in (prod,stage),!canary`
     #[arg(long, short = 'l', value_name = "SELECTOR")]
     pub(crate) selector: Option<String>,
-    /// Only agents whose name, host or ids hold this text
+    /// Filter by text in the agent's name, host or IDs
     #[arg(long, short = 'q', value_name = "TEXT")]
     pub(crate) query: Option<String>,
-    /// Only agents in this state: connected, silent or disconnected
+    /// Filter by connection state: connected, silent or disconnected
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
-    /// Only agents of this health: healthy, unhealthy or unknown
+    /// Filter by health: healthy, unhealthy or unknown
     #[arg(long, value_name = "HEALTH")]
     pub(crate) health: Option<String>,
-    /// Only agents whose configuration is in this state: in sync, offered, applying, failed, drifted, not configurable
-    /// or unmanaged
+    /// Filter by configuration state: in sync, offered, applying, failed, drifted, not configurable or unmanaged
     #[arg(long, value_name = "STATE")]
     pub(crate) config_state: Option<String>,
-    /// Only agents that are given this configuration
+    /// Filter by assigned configuration
     #[arg(long, value_name = "NAME", add = names(Noun::Config))]
     pub(crate) config: Option<String>,
-    /// Also agents that others have replaced
+    /// Include replaced agents
     #[arg(long)]
     pub(crate) replaced: bool,
-    /// Order: name, last_seen, state, health or connected_since; with - before it reversed
+    /// Sort by name, last_seen, state, health or connected_since; prefix with - to reverse
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub(crate) sort: Option<String>,
-    /// At most so many agents
+    /// Maximum number of agents to list
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: Option<u32>,
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -75,7 +74,7 @@ pub(crate) struct AgentsList {
 /// `muster agents show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsShow {
-    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
+    /// Agent instance_uid (or a unique prefix), name or hostname
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     #[command(flatten)]
@@ -94,11 +93,11 @@ pub(crate) struct TokensArgs {
 /// What to do with tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokensVerb {
-    /// List tokens
+    /// List enrolment tokens
     List(TokensList),
-    /// Make a token and print it, once
+    /// Create an enrolment token and print it once
     Create(TokensCreate),
-    /// Revoke a token: its agents are disconnected at once
+    /// Revoke an enrolment token and disconnect its agents immediately
     Revoke(TokensRevoke),
 }
 
@@ -114,9 +113,9 @@ pub(crate) struct TokensList {
 /// `muster tokens create`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TokensCreate {
-    /// What it is for
+    /// Label describing the token's purpose
     pub(crate) label: String,
-    /// After this time it enrols nobody new (90s, 15m, 12h, 30d); agents that it enrolled stay
+    /// Token lifetime (90s, 15m, 12h, 30d); expiry does not affect enrolled agents
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
     #[command(flatten)]
@@ -128,10 +127,10 @@ pub(crate) struct TokensCreate {
 /// `muster tokens revoke`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TokensRevoke {
-    /// The token's id, as the list shows it
+    /// Token ID, as shown by the list command
     #[arg(add = names(Noun::EnrolmentToken))]
     pub(crate) id: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
     #[command(flatten)]

@@ -16,44 +16,44 @@ pub(crate) struct AssignmentsArgs {
 /// What to do with assignments.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AssignmentsVerb {
-    /// List assignments, the strongest first
+    /// List assignments, highest precedence first
     List(AssignmentsList),
-    /// Show an assignment and how far it is
+    /// Show an assignment and its rollout progress
     Show(AssignmentsShow),
-    /// List the agents of an assignment
+    /// List an assignment's agents
     Agents(AssignmentsAgents),
-    /// Say who would get a configuration, and who would not and why
+    /// Preview which agents would receive a configuration, and why others would not
     Preview(AssignmentsPreview),
-    /// Give a configuration to all agents of a selector, batch by batch
+    /// Assign a configuration to matching agents and roll it out in batches
     Create(AssignmentsCreate),
-    /// Bring an assignment's agents to another revision; an older one at once
+    /// Roll out another revision; an older revision goes to all agents at once
     SetRevision(AssignmentsSetRevision),
     /// Roll an assignment back to an earlier revision, on all agents at once
     Rollback(AssignmentsRollback),
     /// Offer the current revision again to agents that failed to apply it and rolled themselves back
     Retry(RolloutArgs),
-    /// Change to whom an assignment applies, its priority, or the size of its batches; this is no rollout
+    /// Change an assignment's selector, priority or batch size without starting a rollout
     Set(AssignmentsSet),
-    /// Stop a rollout until somebody resumes it
+    /// Pause a rollout until it is resumed
     Pause(AssignmentsPause),
-    /// Go on with a paused rollout and forgive the faults seen so far
+    /// Resume a paused rollout, ignoring earlier failures
     Resume(AssignmentsResume),
-    /// End a rollout: who has the new revision keeps it, nobody else gets it
+    /// Abort a rollout; updated agents keep the new revision and no others receive it
     Abort(AssignmentsAbort),
-    /// Remove an assignment; its agents run on with what they have, unless --clear stops them
+    /// Remove an assignment; its agents keep running their configuration unless --clear stops them
     Rm(AssignmentsRm),
 }
 
 /// `muster assignments list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsList {
-    /// Only assignments of this configuration
+    /// Filter by configuration
     #[arg(long, value_name = "NAME", add = names(Noun::Config))]
     pub(crate) config: Option<String>,
-    /// Only assignments in this state: rolling, paused, done, aborted or clearing
+    /// Filter by state: rolling, paused, done, aborted or clearing
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) struct AssignmentsList {
 /// `muster assignments show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsShow {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
     #[command(flatten)]
@@ -77,10 +77,10 @@ pub(crate) struct AssignmentsShow {
 /// `muster assignments agents`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsAgents {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Only agents in this state: waiting, in sync, offered, applying, failed, drifted or not configurable
+    /// Filter by state: waiting, in sync, offered, applying, failed, drifted or not configurable
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
     #[command(flatten)]
@@ -92,18 +92,18 @@ pub(crate) struct AssignmentsAgents {
 /// Who is to get what.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) config: String,
-    /// Its revision; the latest if absent
+    /// Revision number [default: latest]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) revision: Option<u32>,
     #[command(flatten)]
     pub(crate) reach: Reach,
-    /// Of several assignments the one with the highest priority wins
+    /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
-    /// How much of the agents one batch releases
+    /// Batch size, as a percentage of matching agents
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
 }
@@ -113,7 +113,7 @@ pub(crate) struct Target {
 pub(crate) struct AssignmentsPreview {
     #[command(flatten)]
     pub(crate) target: Target,
-    /// Name so many agents
+    /// Maximum number of agents to list
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(0..=500))]
     pub(crate) limit: u32,
     #[command(flatten)]
@@ -125,10 +125,10 @@ pub(crate) struct AssignmentsPreview {
 /// Whether to wait for the agents.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Waiting {
-    /// Wait for the outcome on the agents; exit code 5 when the rollout stops, 6 when the time is over
+    /// Wait for the rollout to finish; exit code 5 if it stops, 6 on timeout
     #[arg(long)]
     pub(crate) wait: bool,
-    /// How long to wait (90s, 15m, 12h)
+    /// Maximum time to wait (90s, 15m, 12h)
     #[arg(long, value_name = "DURATION", default_value = "15m", requires = "wait")]
     pub(crate) timeout: String,
 }
@@ -153,7 +153,7 @@ pub(crate) struct AssignmentsCreate {
 pub(crate) struct AssignmentsSetRevision {
     #[command(flatten)]
     pub(crate) rollout: RolloutArgs,
-    /// The revision's number
+    /// Revision number
     pub(crate) revision: u32,
 }
 
@@ -162,17 +162,17 @@ pub(crate) struct AssignmentsSetRevision {
 pub(crate) struct AssignmentsRollback {
     #[command(flatten)]
     pub(crate) rollout: RolloutArgs,
-    /// The revision to go back to; defaults to the last fully rolled out one, or else the previous one
+    /// Target revision [default: the last fully rolled out revision, or else the previous one]
     pub(crate) revision: Option<u32>,
 }
 
 /// What the commands that start a rollout of an existing assignment share.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RolloutArgs {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// How much of the agents one batch releases; as the assignment says if absent, and all for an older revision
+    /// Batch size, as a percentage of matching agents [default: the assignment's, or 100 for an older revision]
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
     #[command(flatten)]
@@ -190,19 +190,19 @@ pub(crate) struct RolloutArgs {
 #[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
     .args(["selector", "all", "priority", "batch_percent"])))]
 pub(crate) struct AssignmentsSet {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// The agents with these attributes and labels from now on
+    /// New attribute and label selector
     #[arg(long, short = 'l', value_name = "SELECTOR")]
     pub(crate) selector: Option<String>,
-    /// Every agent from now on
+    /// Select all agents
     #[arg(long, conflicts_with = "selector")]
     pub(crate) all: bool,
-    /// Of several assignments the one with the highest priority wins
+    /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
-    /// How much of the agents one batch releases
+    /// Batch size, as a percentage of matching agents
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
     #[command(flatten)]
@@ -216,10 +216,10 @@ pub(crate) struct AssignmentsSet {
 /// `muster assignments pause`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsPause {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Why, for those who come later
+    /// Reason to record
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     #[command(flatten)]
@@ -231,7 +231,7 @@ pub(crate) struct AssignmentsPause {
 /// `muster assignments resume`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsResume {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
     #[command(flatten)]
@@ -247,10 +247,10 @@ pub(crate) struct AssignmentsResume {
 /// `muster assignments abort`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsAbort {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Why, for those who come later
+    /// Reason to record
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     #[command(flatten)]
@@ -264,7 +264,7 @@ pub(crate) struct AssignmentsAbort {
 /// `muster assignments rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsRm {
-    /// The assignment's id, or its configuration's name if that has only one
+    /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
     /// Send the agents an empty configuration. This stops supervised Collectors that have no local pipelines

@@ -24,15 +24,15 @@ pub(crate) enum ConfigsVerb {
     Show(ConfigsShow),
     /// Show a configuration's revisions, newest first
     History(ConfigsHistory),
-    /// Write configurations from files: created, changed or unchanged. Nobody gets them until they are assigned
+    /// Create or update configurations from files; agents receive them only once assigned
     Apply(ConfigsApply),
-    /// Check files as the server does before it takes them
+    /// Validate files with the server's checks
     Check(ConfigsCheck),
-    /// Show what differs between two revisions, or between the latest and files
+    /// Compare two revisions, or the latest revision with local files
     Diff(ConfigsDiff),
-    /// Remove a configuration that nothing uses
+    /// Remove an unused configuration
     Rm(ConfigsRm),
-    /// Make a configuration of what an agent runs
+    /// Import an agent's effective config as a new configuration
     Import(ConfigsImport),
     /// Manage the secrets that configurations reference as ${secret:NAME}
     #[command(subcommand)]
@@ -51,7 +51,7 @@ pub(crate) enum ConfigSecretsVerb {
     },
     /// Create or rotate a secret; all agents that use it get the new value at once
     Set {
-        /// The name in ${secret:NAME}
+        /// Secret name, as in ${secret:NAME}
         #[arg(add = names(Noun::ConfigSecret))]
         name: String,
         /// Read the value from this file instead of standard input or a prompt
@@ -64,7 +64,7 @@ pub(crate) enum ConfigSecretsVerb {
     },
     /// Remove a secret that no configuration uses
     Rm {
-        /// The secret's name
+        /// Secret name
         #[arg(add = names(Noun::ConfigSecret))]
         name: String,
         #[command(flatten)]
@@ -77,7 +77,7 @@ pub(crate) enum ConfigSecretsVerb {
 /// `muster configs list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsList {
-    /// Only configurations whose name or description holds this text
+    /// Filter by text in the name or description
     #[arg(long, short = 'q', value_name = "TEXT")]
     pub(crate) query: Option<String>,
     #[command(flatten)]
@@ -89,10 +89,10 @@ pub(crate) struct ConfigsList {
 /// `muster configs show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsShow {
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) name: String,
-    /// The revision; the latest if absent
+    /// Revision number [default: latest]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) revision: Option<u32>,
     #[command(flatten)]
@@ -104,7 +104,7 @@ pub(crate) struct ConfigsShow {
 /// `muster configs history`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsHistory {
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) name: String,
     #[command(flatten)]
@@ -116,7 +116,7 @@ pub(crate) struct ConfigsHistory {
 /// Files of configurations.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Sources {
-    /// A file, a directory, or - for standard input; can be given several times
+    /// File, directory, or - for standard input (repeatable)
     #[arg(long = "file", short = 'f', value_name = "PATH", required = true)]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -124,20 +124,20 @@ pub(crate) struct Sources {
 /// `muster configs apply`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsApply {
-    /// The configuration that all files belong to. If absent, each file and each directory is one of its own, named
-    /// after it, and a directory's files and directories are taken one by one
+    /// Configuration name for all files. If omitted, each given file, and each file or subdirectory of a given
+    /// directory, becomes a separate configuration named after it
     #[arg(add = names(Noun::Config))]
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) sources: Sources,
-    /// Name of the file in the configuration, if it is only one. If absent, it keeps the name that it has there, and
-    /// is named as it is here in the first revision
+    /// File name within a single-file configuration [default: the existing name, or the local file name for the first
+    /// revision]
     #[arg(long, value_name = "NAME")]
     pub(crate) file_name: Option<String>,
-    /// Why; the history shows it
+    /// Message to record in the history
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
-    /// Say what would be done and stop
+    /// Show the changes without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -160,13 +160,13 @@ pub(crate) struct ConfigsCheck {
 /// `muster configs diff`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsDiff {
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) name: String,
-    /// The old revision; the one before the new one if absent
+    /// Old revision [default: the one before the new revision]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) from: Option<u32>,
-    /// The new revision; the latest if absent
+    /// New revision [default: latest]
     #[arg(long, value_name = "NUMBER", conflicts_with = "files")]
     pub(crate) to: Option<u32>,
     /// Compare with these files instead: a file, a directory, or - for standard input
@@ -181,7 +181,7 @@ pub(crate) struct ConfigsDiff {
 /// `muster configs rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsRm {
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) name: String,
     #[command(flatten)]
@@ -193,12 +193,12 @@ pub(crate) struct ConfigsRm {
 /// `muster configs import`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigsImport {
-    /// The name of the new configuration
+    /// Name of the new configuration
     pub(crate) name: String,
-    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
+    /// Agent instance_uid (or a unique prefix), name or hostname
     #[arg(long, value_name = "INSTANCE_UID", add = names(Noun::Agent))]
     pub(crate) from_agent: String,
-    /// Why; the history shows it
+    /// Message to record in the history
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]

@@ -16,13 +16,13 @@ pub(crate) struct ContextArgs {
 /// What to do with contexts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextVerb {
-    /// List the contexts; the current one has a star
+    /// List contexts; an asterisk marks the current one
     List(ContextList),
-    /// Make a context the current one
+    /// Set the current context
     Use(ContextUse),
     /// Show a context, without its token
     Show(ContextShow),
-    /// Forget a context. Its login on the server goes on until it ends: muster logout --context NAME ends it first
+    /// Remove a context without ending its session; to end it too, use muster logout --context NAME
     Rm(ContextRm),
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct ContextList {
 /// `muster context use`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextUse {
-    /// The context's name
+    /// Context name
     #[arg(add = names(Noun::Context))]
     pub(crate) name: String,
 }
@@ -44,7 +44,7 @@ pub(crate) struct ContextUse {
 /// `muster context show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextShow {
-    /// The context's name; the current one if absent
+    /// Context name [default: current context]
     #[arg(add = names(Noun::Context))]
     pub(crate) name: Option<String>,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) struct ContextShow {
 /// `muster context rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextRm {
-    /// The context's name
+    /// Context name
     #[arg(add = names(Noun::Context))]
     pub(crate) name: String,
 }

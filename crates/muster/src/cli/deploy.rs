@@ -11,26 +11,26 @@ use super::{Connection, Consent, Output};
 /// Compose files, and what they are read with.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ComposeArgs {
-    /// A Compose file, or - for standard input; each goes over those before it. If absent: compose.yaml, compose.yml,
-    /// docker-compose.yaml or docker-compose.yml here or in a directory above, with its override file
+    /// Compose file, or - for standard input; later files override earlier ones. Defaults to compose.yaml, compose.yml,
+    /// docker-compose.yaml or docker-compose.yml in the current or a parent directory, plus its override file
     #[arg(long = "file", short = 'f', value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The project's name; if absent what the files say, else the name of their directory
+    /// Project name [default: from the Compose files, or else their directory name]
     #[arg(long, short = 'p', value_name = "NAME", add = names(Noun::Project))]
     pub(crate) project: Option<String>,
-    /// A file with values of variables instead of .env beside the Compose file; can be given several times
+    /// Environment file to use instead of the .env next to the Compose file (repeatable)
     #[arg(long, value_name = "FILE")]
     pub(crate) env_file: Vec<PathBuf>,
-    /// Also services with this profile; can be given several times, * stands for all
+    /// Enable a Compose profile, or * for all (repeatable)
     #[arg(long, value_name = "NAME")]
     pub(crate) profile: Vec<String>,
-    /// Replace replicas although nothing about them changed
+    /// Recreate replicas even if they are unchanged
     #[arg(long)]
     pub(crate) force: bool,
     /// Allow absolute bind mounts, privileged containers, devices and host namespaces, on hosts that permit them (audited)
     #[arg(long)]
     pub(crate) allow_host_access: bool,
-    /// Leave a path out of the upload of relative bind mounts, such as ./data; repeatable
+    /// Exclude a path, such as ./data, from the upload of relative bind mounts (repeatable)
     #[arg(long, value_name = "PATH")]
     pub(crate) no_upload: Vec<String>,
 }
@@ -38,13 +38,13 @@ pub(crate) struct ComposeArgs {
 /// Whether to wait for a deployment: yes, unless somebody says otherwise.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Attending {
-    /// Wait until the deployment is over, as is usual: exit code 1 when it went back, 6 when the time is over
+    /// Wait for the deployment to finish (default); exit code 1 on rollback, 6 on timeout
     #[arg(long, overrides_with = "no_wait")]
     pub(crate) wait: bool,
-    /// Do not wait
+    /// Do not wait for the deployment to finish
     #[arg(long, overrides_with = "wait")]
     pub(crate) no_wait: bool,
-    /// How long to wait (90s, 15m, 12h)
+    /// Maximum time to wait (90s, 15m, 12h)
     #[arg(long, value_name = "DURATION", default_value = "15m")]
     pub(crate) timeout: String,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Attending {
 pub(crate) struct DeployArgs {
     #[command(flatten)]
     pub(crate) compose: ComposeArgs,
-    /// Why; the history shows it
+    /// Message to record in the history
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
@@ -88,24 +88,24 @@ pub(crate) struct DeploymentsArgs {
 /// What to do with deployments.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeploymentsVerb {
-    /// List deployments, the newest first
+    /// List deployments, newest first
     List(DeploymentsList),
-    /// Show how a deployment goes or went
+    /// Show a deployment's progress or result
     Show(DeploymentsShow),
-    /// Stop a deployment that is under way: the services go back to what they ran
+    /// Abort a running deployment and roll back its services
     Abort(DeploymentsAbort),
 }
 
 /// `muster deployments list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsList {
-    /// Only of this project
+    /// Filter by project
     #[arg(long, short = 'p', value_name = "NAME", add = names(Noun::Project))]
     pub(crate) project: Option<String>,
-    /// At most so many
+    /// Maximum number of deployments to list
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=500))]
     pub(crate) limit: u32,
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -117,13 +117,13 @@ pub(crate) struct DeploymentsList {
 /// `muster deployments show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsShow {
-    /// The deployment's number
+    /// Deployment number
     #[arg(add = names(Noun::Deployment))]
     pub(crate) id: String,
-    /// Wait until it is over: exit code 1 when it went back, 6 when the time is over
+    /// Wait for the deployment to finish; exit code 1 on rollback, 6 on timeout
     #[arg(long)]
     pub(crate) wait: bool,
-    /// How long to wait (90s, 15m, 12h)
+    /// Maximum time to wait (90s, 15m, 12h)
     #[arg(long, value_name = "DURATION", default_value = "15m", requires = "wait")]
     pub(crate) timeout: String,
     #[command(flatten)]
@@ -135,7 +135,7 @@ pub(crate) struct DeploymentsShow {
 /// `muster deployments abort`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsAbort {
-    /// The deployment's number
+    /// Deployment number
     #[arg(add = names(Noun::Deployment))]
     pub(crate) id: String,
     #[command(flatten)]
@@ -158,16 +158,16 @@ pub(crate) struct ProjectsArgs {
 pub(crate) enum ProjectsVerb {
     /// List projects
     List(ProjectsList),
-    /// Show a project: its services, volumes and the deployment that is under way
+    /// Show a project's services, volumes and running deployment
     Show(ProjectsShow),
-    /// Remove a project: its services stop; its volumes stay unless --volumes says otherwise
+    /// Remove a project and stop its services; volumes are kept unless --volumes is set
     Rm(ProjectsRm),
 }
 
 /// `muster projects list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsList {
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -179,7 +179,7 @@ pub(crate) struct ProjectsList {
 /// `muster projects show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsShow {
-    /// The project's name
+    /// Project name
     #[arg(add = names(Noun::Project))]
     pub(crate) project: String,
     #[command(flatten)]
@@ -191,10 +191,10 @@ pub(crate) struct ProjectsShow {
 /// `muster projects rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsRm {
-    /// The project's name
+    /// Project name
     #[arg(add = names(Noun::Project))]
     pub(crate) project: String,
-    /// Remove its volumes too, with all that is in them; nothing brings that back
+    /// Also delete the project's volumes and their data; this cannot be undone
     #[arg(long)]
     pub(crate) volumes: bool,
     #[command(flatten)]

@@ -9,10 +9,10 @@ use super::{Connection, Consent, Output};
 /// Which agents a change is for. Nothing given, or an empty selector, never means everybody by accident.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Reach {
-    /// The agents with these attributes and labels: `service.name=web,env in (prod,stage),!canary`
+    /// Attribute and label selector, such as `service.name=web,env in (prod,stage),!canary`
     #[arg(long, short = 'l', value_name = "SELECTOR", required_unless_present = "all")]
     pub(crate) selector: Option<String>,
-    /// Every agent
+    /// Select all agents
     #[arg(long, conflicts_with = "selector")]
     pub(crate) all: bool,
 }
@@ -20,10 +20,10 @@ pub(crate) struct Reach {
 /// `muster agents label`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsLabel {
-    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
+    /// Agent instance_uid (or a unique prefix), name or hostname
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
-    /// Labels to set (KEY=VALUE) and to remove (KEY-)
+    /// Labels to set (KEY=VALUE) or remove (KEY-)
     #[arg(required = true, value_name = "LABEL")]
     pub(crate) labels: Vec<String>,
     #[command(flatten)]
@@ -35,13 +35,13 @@ pub(crate) struct AgentsLabel {
 /// `muster agents override`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsOverride {
-    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
+    /// Agent instance_uid (or a unique prefix), name or hostname
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
-    /// The configuration's name
+    /// Configuration name
     #[arg(add = names(Noun::Config))]
     pub(crate) config: String,
-    /// Its revision; the latest if absent
+    /// Revision number [default: latest]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) revision: Option<u32>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) struct AgentsOverride {
 /// `muster agents unset`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AgentsUnset {
-    /// The agent's instance_uid or a unique prefix of it, its name, or its host name
+    /// Agent instance_uid (or a unique prefix), name or hostname
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     #[command(flatten)]
@@ -72,9 +72,9 @@ pub(crate) struct LabelsArgs {
 /// What to do with labels.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LabelsVerb {
-    /// List the labels of agents
+    /// List agent labels
     List(LabelsList),
-    /// Set and remove labels of all agents of a selector
+    /// Set or remove labels on all agents matching a selector
     #[command(visible_alias = "set")]
     Apply(LabelsApply),
 }
@@ -82,7 +82,7 @@ pub(crate) enum LabelsVerb {
 /// `muster labels list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LabelsList {
-    /// Only agents with these attributes and labels
+    /// Filter by attribute and label selector
     #[arg(long, short = 'l', value_name = "SELECTOR")]
     pub(crate) selector: Option<String>,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub(crate) struct LabelsList {
 /// `muster labels apply`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LabelsApply {
-    /// Labels to set (KEY=VALUE) and to remove (KEY-)
+    /// Labels to set (KEY=VALUE) or remove (KEY-)
     #[arg(required = true, value_name = "LABEL")]
     pub(crate) labels: Vec<String>,
     #[command(flatten)]
@@ -119,7 +119,7 @@ pub(crate) struct ViewsArgs {
 pub(crate) enum ViewsVerb {
     /// List saved views
     List(ViewsList),
-    /// Save a query of the list of agents under a name
+    /// Save an agent filter as a named view
     Create(ViewsCreate),
     /// Remove a view
     Rm(ViewsRm),
@@ -137,27 +137,27 @@ pub(crate) struct ViewsList {
 /// `muster views create`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ViewsCreate {
-    /// The view's name
+    /// View name
     pub(crate) name: String,
-    /// Agents with these attributes and labels
+    /// Filter by attribute and label selector
     #[arg(long, short = 'l', value_name = "SELECTOR")]
     pub(crate) selector: Option<String>,
-    /// Agents whose name, host or ids hold this text
+    /// Filter by text in the agent's name, host or IDs
     #[arg(long, short = 'q', value_name = "TEXT")]
     pub(crate) query: Option<String>,
-    /// Agents in this state: connected, silent or disconnected
+    /// Filter by connection state: connected, silent or disconnected
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
-    /// Agents of this health: healthy, unhealthy or unknown
+    /// Filter by health: healthy, unhealthy or unknown
     #[arg(long, value_name = "HEALTH")]
     pub(crate) health: Option<String>,
-    /// Agents whose configuration is in this state
+    /// Filter by configuration state
     #[arg(long, value_name = "STATE")]
     pub(crate) config_state: Option<String>,
-    /// Agents that are given this configuration
+    /// Filter by assigned configuration
     #[arg(long, value_name = "NAME", add = names(Noun::Config))]
     pub(crate) config: Option<String>,
-    /// Order
+    /// Sort key
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub(crate) sort: Option<String>,
     #[command(flatten)]
@@ -169,7 +169,7 @@ pub(crate) struct ViewsCreate {
 /// `muster views rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ViewsRm {
-    /// The view's name or id
+    /// View name or ID
     #[arg(add = names(Noun::View))]
     pub(crate) view: String,
     #[command(flatten)]

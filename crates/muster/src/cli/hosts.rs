@@ -16,43 +16,43 @@ pub(crate) struct HostsArgs {
 /// What to do with hosts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostsVerb {
-    /// Print the one command that makes a machine a host, and wait until it is one
+    /// Generate a join command and wait for the host to join
     #[command(visible_alias = "join")]
     Add(HostsAdd),
     /// List hosts
     List(HostsList),
-    /// Show a host in full
+    /// Show host details
     Show(HostsShow),
-    /// Change a host: its name, labels, the paths that containers may see, whether it gets anything new
+    /// Change a host's name, labels, allowed mount paths or cordon status
     Set(HostsSet),
-    /// Remove a host on which nothing is meant to run any more; its containers are left alone
+    /// Remove a host with nothing scheduled on it; its containers are left running
     Rm(HostsRm),
-    /// Show the last errors and steps of deployments on a host, also of one that is away
+    /// Show a host's recent errors and deployment steps, even if it is offline
     Log(HostsLog),
-    /// Join tokens: what machines join with
+    /// Manage host join tokens
     Tokens(HostTokensArgs),
 }
 
 /// `muster hosts add`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsAdd {
-    /// What the host shall be called; its hostname if absent
+    /// Name for the host [default: its hostname]
     #[arg(value_name = "NAME")]
     pub(crate) name: Option<String>,
-    /// The same as NAME
+    /// Same as the NAME argument
     #[arg(long = "name", value_name = "NAME", conflicts_with = "name")]
     pub(crate) name_flag: Option<String>,
-    /// How long the command works, once (90s, 15m, 12h, 7d)
+    /// Lifetime of the single-use join command (90s, 15m, 12h, 7d)
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     pub(crate) expires: String,
-    /// The machine takes the place of this host, whose own machine was lost or made anew
+    /// Replace an existing host whose machine was lost or reinstalled
     #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(Noun::Host))]
     pub(crate) replace: Option<String>,
-    /// Wait until the machine is a host with an engine that answers, as is usual on a terminal; exit code 6 when the
-    /// command has expired by then
+    /// Wait until the host joins and its container engine responds (default on a terminal); exit code 6 if the join
+    /// command expires first
     #[arg(long, overrides_with = "no_wait")]
     pub(crate) wait: bool,
-    /// Only print the command
+    /// Print the join command without waiting
     #[arg(long, overrides_with = "wait")]
     pub(crate) no_wait: bool,
     #[command(flatten)]
@@ -64,7 +64,7 @@ pub(crate) struct HostsAdd {
 /// `muster hosts list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsList {
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub(crate) struct HostsList {
 /// `muster hosts show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsShow {
-    /// The host's name or id
+    /// Host name or ID
     #[arg(add = names(Noun::Host))]
     pub(crate) host: String,
     #[command(flatten)]
@@ -90,28 +90,28 @@ pub(crate) struct HostsShow {
 #[command(group(ArgGroup::new("change").multiple(true).required(true)
     .args(["name", "labels", "cordon", "uncordon", "allow_path", "forbid_path", "adopting"])))]
 pub(crate) struct HostsSet {
-    /// The host's name or id
+    /// Host name or ID
     #[arg(add = names(Noun::Host))]
     pub(crate) host: String,
-    /// Another name
+    /// Rename the host
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
-    /// Set a label (KEY=VALUE) or remove it (KEY-); can be given several times
+    /// Label to set (KEY=VALUE) or remove (KEY-) (repeatable)
     #[arg(long = "label", short = 'l', value_name = "CHANGE")]
     pub(crate) labels: Vec<String>,
-    /// Place nothing new there; what runs stays
+    /// Mark the host unschedulable; running replicas are unaffected
     #[arg(long, conflicts_with = "uncordon")]
     pub(crate) cordon: bool,
-    /// Place services there again
+    /// Mark the host schedulable
     #[arg(long)]
     pub(crate) uncordon: bool,
-    /// Let containers see this path of the host and what is below it; can be given several times
+    /// Allow containers to mount this host path and its contents (repeatable)
     #[arg(long, value_name = "PATH")]
     pub(crate) allow_path: Vec<String>,
-    /// Do not let new containers see it any more
+    /// Stop allowing new containers to mount this host path
     #[arg(long, value_name = "PATH")]
     pub(crate) forbid_path: Vec<String>,
-    /// false: let the host remove containers that the server, restored from a back-up, does not know
+    /// After restoring a server backup, set to false to let the host remove containers unknown to the server
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub(crate) adopting: Option<bool>,
     #[command(flatten)]
@@ -125,10 +125,10 @@ pub(crate) struct HostsSet {
 /// `muster hosts rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsRm {
-    /// The host's name or id
+    /// Host name or ID
     #[arg(add = names(Noun::Host))]
     pub(crate) host: String,
-    /// Also when services or volumes are meant to be there, because it does not come back
+    /// Remove a permanently lost host even if services or volumes are placed on it
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
@@ -140,10 +140,10 @@ pub(crate) struct HostsRm {
 /// `muster hosts log`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsLog {
-    /// The host's name or id
+    /// Host name or ID
     #[arg(add = names(Noun::Host))]
     pub(crate) host: String,
-    /// The last so many lines
+    /// Number of most recent lines to show
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=500))]
     pub(crate) tail: u32,
     #[command(flatten)]
@@ -162,9 +162,9 @@ pub(crate) struct HostTokensArgs {
 /// What to do with join tokens. `muster hosts add` makes them.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostTokensVerb {
-    /// List join tokens, the newest first
+    /// List join tokens, newest first
     List(HostTokensList),
-    /// Revoke a join token; a host that joined with it stays
+    /// Revoke a join token; a host that already joined with it is unaffected
     Revoke(HostTokensRevoke),
 }
 
@@ -180,10 +180,10 @@ pub(crate) struct HostTokensList {
 /// `muster hosts tokens revoke`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostTokensRevoke {
-    /// The token's id, as the list shows it
+    /// Token ID, as shown by the list command
     #[arg(add = names(Noun::JoinToken))]
     pub(crate) id: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
     #[command(flatten)]

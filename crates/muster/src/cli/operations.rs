@@ -9,10 +9,10 @@ use super::{Connection, Output};
 /// `muster backup`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BackupArgs {
-    /// The server's data directory; the server may be running
+    /// Server data directory; the server may be running
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
-    /// The file to write; it must not exist
+    /// Output file; must not exist
     #[arg(long, value_name = "FILE")]
     pub(crate) to: PathBuf,
 }
@@ -20,13 +20,13 @@ pub(crate) struct BackupArgs {
 /// `muster restore`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RestoreArgs {
-    /// The back-up
+    /// Backup file
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Where to restore to: a directory that does not exist or is empty
+    /// Target directory; must be empty or not exist
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Check that this is the key that the back-up's secrets are sealed with
+    /// Verify that the backup's secrets are encrypted with this key
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
 }
@@ -34,22 +34,22 @@ pub(crate) struct RestoreArgs {
 /// `muster doctor`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DoctorArgs {
-    /// The server's data directory; ./muster-data if absent. One that is named must be there
+    /// Server data directory; must exist if specified [default: ./muster-data]
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The key file, as for the server
+    /// Encryption key file, as passed to the server
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Where agents connect, as for the server
+    /// Listen address for OpAMP agents, as passed to the server
     #[arg(long, env = "MUSTER_OPAMP_LISTEN", default_value = "0.0.0.0:4320", value_name = "ADDRESS")]
     pub(crate) opamp_listen: String,
-    /// Where console and API are, as for the server
+    /// Listen address for the console and API, as passed to the server
     #[arg(long, env = "MUSTER_LISTEN", default_value = "0.0.0.0:5050", value_name = "ADDRESS")]
     pub(crate) listen: String,
-    /// The console's URL, as for the server
+    /// External console URL, as passed to the server
     #[arg(long, env = "MUSTER_PUBLIC_URL", value_name = "URL")]
     pub(crate) public_url: Option<String>,
-    /// The certificate, as for the server; the server's own if absent
+    /// TLS certificate, as passed to the server [default: the server-generated certificate]
     #[arg(long, env = "MUSTER_TLS_CERT", value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
     #[command(flatten)]

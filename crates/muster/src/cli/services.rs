@@ -22,26 +22,26 @@ pub(crate) enum ServicesVerb {
     List(ServicesList),
     /// Show a service with its replicas
     Show(ServicesShow),
-    /// Show the releases of a service, the newest first
+    /// List a service's releases, newest first
     Releases(ServicesShow),
-    /// Set how many replicas services have, until their files are deployed again
+    /// Set replica counts until the Compose files are next deployed
     Scale(ServicesScale),
-    /// Go back to an older release
+    /// Roll back to an earlier release
     Rollback(ServicesRollback),
-    /// Remove a service; its volumes stay
+    /// Remove a service and keep its volumes
     Rm(ServicesRm),
 }
 
 /// `muster services list` and `muster ps`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesList {
-    /// Only of this project
+    /// Filter by project
     #[arg(value_name = "PROJECT", add = names(Noun::Project))]
     pub(crate) project: Option<String>,
-    /// The same as PROJECT
+    /// Same as the PROJECT argument
     #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(Noun::Project))]
     pub(crate) project_flag: Option<String>,
-    /// Print again whenever something changes
+    /// Watch for changes
     #[arg(long, short)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -60,7 +60,7 @@ impl ServicesList {
 /// `muster services show` and `releases`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesShow {
-    /// The service
+    /// Service name
     #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
     pub(crate) service: String,
     #[command(flatten)]
@@ -72,7 +72,7 @@ pub(crate) struct ServicesShow {
 /// `muster services scale`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesScale {
-    /// Services with the number of their replicas
+    /// Services and their replica counts
     #[arg(value_name = "PROJECT/SERVICE=COUNT", required = true, add = names(Noun::ServiceCount))]
     pub(crate) counts: Vec<String>,
     #[command(flatten)]
@@ -88,13 +88,13 @@ pub(crate) struct ServicesScale {
 /// `muster services rollback`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRollback {
-    /// The service
+    /// Service name
     #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
     pub(crate) service: String,
-    /// The release to go to; the newest one before the current one that served if absent
+    /// Target release [default: the latest earlier release that ran successfully]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) to: Option<u32>,
-    /// Why; the history shows it
+    /// Message to record in the history
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
@@ -110,7 +110,7 @@ pub(crate) struct ServicesRollback {
 /// `muster services rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRm {
-    /// The service
+    /// Service name
     #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
     pub(crate) service: String,
     #[command(flatten)]
@@ -126,25 +126,25 @@ pub(crate) struct ServicesRm {
 /// `muster logs`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LogsArgs {
-    /// A service, or a project for all its services
+    /// Service name, or a project name for all its services
     #[arg(value_name = "PROJECT[/SERVICE]", add = names(Noun::ProjectOrService))]
     pub(crate) what: String,
-    /// Go on with lines as they come, also from replicas that are started later
+    /// Follow log output, including replicas started later
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// The last so many lines of each service
+    /// Number of most recent lines to show per service
     #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=500))]
     pub(crate) tail: u32,
-    /// Not before: how long ago (10m, 2h, 7d), or a moment such as 2026-11-30T03:04:05Z
+    /// Show logs since a relative time (10m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
-    /// Only of the replica with this number
+    /// Filter by replica number
     #[arg(long, value_name = "NUMBER")]
     pub(crate) replica: Option<u32>,
-    /// Only lines with this text
+    /// Show only lines containing this text
     #[arg(long, value_name = "TEXT")]
     pub(crate) contains: Option<String>,
-    /// Show when each line was printed
+    /// Show timestamps
     #[arg(long, short = 't')]
     pub(crate) timestamps: bool,
     #[command(flatten)]
@@ -163,21 +163,21 @@ pub(crate) struct SecretsArgs {
 /// What to do with secrets. Nothing shows their contents again.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretsVerb {
-    /// List the secrets of a project
+    /// List a project's secrets
     List(SecretsList),
-    /// Set a secret; services that run get it with their next deployment
+    /// Set a secret; running services receive it on their next deployment
     Set(SecretsSet),
-    /// Remove a secret; replicas that have it keep it until they are replaced
+    /// Remove a secret; existing replicas keep it until they are replaced
     Rm(SecretsRm),
 }
 
 /// `muster secrets list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsList {
-    /// The project's name
+    /// Project name
     #[arg(value_name = "PROJECT", add = names(Noun::Project))]
     pub(crate) project: Option<String>,
-    /// The same as PROJECT
+    /// Same as the PROJECT argument
     #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(Noun::Project))]
     pub(crate) project_flag: Option<String>,
     #[command(flatten)]
@@ -189,10 +189,10 @@ pub(crate) struct SecretsList {
 /// `muster secrets set`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsSet {
-    /// The secret; the project need not be deployed yet
+    /// Secret name; can be set before the project is deployed
     #[arg(value_name = "PROJECT/NAME", add = names(Noun::Secret))]
     pub(crate) secret: String,
-    /// Take the content of this file as it is; if absent, it is read from standard input, or asked for on a terminal
+    /// Read the value verbatim from this file instead of standard input or a prompt
     #[arg(long, value_name = "FILE")]
     pub(crate) from_file: Option<PathBuf>,
     #[command(flatten)]
@@ -202,7 +202,7 @@ pub(crate) struct SecretsSet {
 /// `muster secrets rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsRm {
-    /// The secret
+    /// Secret name
     #[arg(value_name = "PROJECT/NAME", add = names(Noun::Secret))]
     pub(crate) secret: String,
     #[command(flatten)]
@@ -221,11 +221,11 @@ pub(crate) struct RegistriesArgs {
 /// What to do with credentials for registries. Nothing shows their passwords again.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistriesVerb {
-    /// List the registries that hosts have a credential for
+    /// List registries with stored credentials
     List(RegistriesList),
-    /// Set what hosts pull images of a registry with
+    /// Set the credentials that hosts use to pull images from a registry
     Set(RegistriesSet),
-    /// Remove the credential for a registry
+    /// Remove a registry's credentials
     Rm(RegistriesRm),
 }
 
@@ -241,12 +241,12 @@ pub(crate) struct RegistriesList {
 /// `muster registries set`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RegistriesSet {
-    /// Host and port as they stand in an image's name; docker.io for names without one
+    /// Registry host and port, as in an image reference; docker.io for unqualified images
     pub(crate) registry: String,
-    /// Who pulls
+    /// Registry username
     #[arg(long, short)]
     pub(crate) user: String,
-    /// Read the password or token from standard input, not from the terminal
+    /// Read the password or token from standard input instead of prompting
     #[arg(long)]
     pub(crate) password_stdin: bool,
     #[command(flatten)]
@@ -256,7 +256,7 @@ pub(crate) struct RegistriesSet {
 /// `muster registries rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RegistriesRm {
-    /// Host and port, as the list shows them
+    /// Registry host and port, as shown by the list command
     #[arg(add = names(Noun::Registry))]
     pub(crate) registry: String,
     #[command(flatten)]
