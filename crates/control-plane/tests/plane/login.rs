@@ -101,6 +101,7 @@ async fn a_cookie_reads_and_with_its_csrf_token_writes() {
 async fn a_wrong_password_and_a_wrong_user_are_told_alike_and_guessing_is_slowed_down() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
+    let began = std::time::Instant::now();
     let mut told = Vec::new();
     for user in ["admin", "nobody"] {
         let answer = log_in(&world, user, "wrong", false).await;
@@ -108,14 +109,21 @@ async fn a_wrong_password_and_a_wrong_user_are_told_alike_and_guessing_is_slowed
         told.push(answer.json::<Problem>().await.unwrap());
     }
     assert_eq!(told[0], told[1]);
-    let mut statuses = Vec::new();
-    for _ in 0..10 {
-        statuses.push(log_in(&world, "admin", "wrong", false).await);
-    }
-    let refused = statuses.pop().unwrap();
-    assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
-    let wait: u64 = refused.headers()["retry-after"].to_str().unwrap().parse().unwrap();
-    assert!((1..=6).contains(&wait), "{wait}");
+    // One attempt comes back every six seconds, so guess until the next one is well away.
+    let mut checked = 2;
+    let blocked = testkit::look_for(async || {
+        let answer = log_in(&world, "admin", "wrong", false).await;
+        if answer.status() == StatusCode::UNAUTHORIZED {
+            checked += 1;
+            assert!(checked <= 10 + began.elapsed().as_secs() / 6, "{checked} guesses were checked");
+            return None;
+        }
+        assert_eq!(answer.status(), StatusCode::TOO_MANY_REQUESTS);
+        let wait: u64 = answer.headers()["retry-after"].to_str().unwrap().parse().unwrap();
+        assert!((1..=6).contains(&wait), "{wait}");
+        (wait >= 4).then_some(())
+    });
+    testkit::within(std::time::Duration::from_secs(90), "a long pause", blocked).await;
     // The right password is not looked at either, or guessing would go on by watching for it.
     let right = log_in(&world, "admin", &password(&world), false).await;
     assert_eq!(right.status(), StatusCode::TOO_MANY_REQUESTS);
