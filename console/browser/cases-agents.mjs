@@ -53,8 +53,8 @@ export const agentCases = [
     await signInTo(page, server, '/agents?state=silent');
     await page.getByRole('heading', { name: '1 of 10 agents matches.' }).waitFor();
     await page.getByRole('button', { name: 'Saved views' }).click();
-    await page.getByLabel('Save these filters and this order as').fill('Quiet ones');
-    await page.getByRole('button', { name: 'Save the view' }).click();
+    await page.getByLabel('Save filters and sort order as').fill('Quiet ones');
+    await page.getByRole('button', { name: 'Save view' }).click();
     await page.getByRole('link', { name: 'Quiet ones' }).waitFor();
     await look(page, 'the views');
     await page.getByRole('link', { name: 'Unhealthy in production' }).click();
@@ -67,46 +67,46 @@ export const agentCases = [
 
   ['many agents are labelled at once, with the number before and the outcome after', async (page, server) => {
     await signedIn(page, server);
-    await page.getByRole('checkbox', { name: 'Mark otelcol-gateway' }).check();
-    await page.getByRole('checkbox', { name: 'Mark otelcol-batch' }).check();
-    await page.getByText('2 agents marked').waitFor();
+    await page.getByRole('checkbox', { name: 'Select otelcol-gateway' }).check();
+    await page.getByRole('checkbox', { name: 'Select otelcol-batch' }).check();
+    await page.getByText('2 agents selected').waitFor();
     await page.getByRole('button', { name: 'Label 2 agents' }).click();
-    await page.getByLabel('Set, one key=value in a line').fill('env=prod');
+    await page.getByLabel('Labels to set, one key=value per line').fill('env=prod');
     await look(page, 'labels for many');
     await page.getByRole('dialog').getByRole('button', { name: 'Label 2 agents' }).click();
-    await page.getByText('1 agent labelled, 1 agent had it so already.').waitFor();
+    await page.getByText('1 agent labelled, 1 agent unchanged.').waitFor();
     await rowOf(page, 4).getByText('env=prod').waitFor();
-    await page.getByRole('checkbox', { name: 'Mark all rows of this page' }).check();
-    await page.getByRole('button', { name: 'Mark all 30 agents that match' }).waitFor({ state: 'detached' });
+    await page.getByRole('checkbox', { name: 'Select all rows on this page' }).check();
+    await page.getByRole('button', { name: 'Select all 30 agents that match' }).waitFor({ state: 'detached' });
   }, { extra: 20 }],
 
   ['marked agents are assigned by a label that they are given, all that a selector matches by the selector', async (page, server) => {
     await signedIn(page, server);
-    await page.getByRole('checkbox', { name: 'Mark otelcol-vm' }).check();
-    await page.getByRole('checkbox', { name: 'Mark shop-node' }).check();
+    await page.getByRole('checkbox', { name: 'Select otelcol-vm' }).check();
+    await page.getByRole('checkbox', { name: 'Select shop-node' }).check();
     await page.getByRole('button', { name: 'Assign a configuration to 2 agents' }).click();
     await page.getByLabel('Label, key=value').fill('group=canary');
-    await page.getByRole('button', { name: 'Label 2 agents and go on' }).click();
+    await page.getByRole('button', { name: 'Label 2 agents and continue' }).click();
     await page.waitForURL(/new-assignment\?selector=group%3Dcanary/);
     await page.getByLabel('Configuration').selectOption('node');
     await page.getByRole('button', { name: 'Assign to 2 agents' }).waitFor();
     await page.goto(`${server.url}/agents?selector=env%3Dprod`);
-    await page.getByRole('checkbox', { name: 'Mark otelcol-gateway' }).check();
-    await page.getByRole('button', { name: 'Mark all 2 agents that match' }).click();
+    await page.getByRole('checkbox', { name: 'Select otelcol-gateway' }).check();
+    await page.getByRole('button', { name: 'Select all 2 agents that match' }).click();
     await page.getByRole('button', { name: 'Assign a configuration to 2 agents' }).click();
     await page.waitForURL(/new-assignment\?selector=env%3Dprod/);
   }],
 
   ['an agent shows what happened to it and who caused it, and its messages while somebody looks', async (page, server) => {
     await signInTo(page, server, `/agents/${uidOf(3)}`);
-    const past = page.getByRole('region', { name: 'What happened' });
+    const past = page.getByRole('region', { name: 'Timeline' });
     await past.getByTitle('assignment.create').waitFor();
     await past.getByText('by websocket from').waitFor();
     await page.getByRole('button', { name: 'Edit labels' }).click();
-    await page.getByLabel('One key=value in a line').fill('env=canary');
-    await page.getByRole('button', { name: /^Save the labels of / }).click();
+    await page.getByLabel('One key=value per line').fill('env=canary');
+    await page.getByRole('button', { name: /^Save labels of / }).click();
     await past.getByTitle('agent.label').waitFor();
-    await page.getByText('Messages as they pass').click();
+    await page.getByText('Live messages').click();
     await page.getByText('Waiting for the next message.').waitFor();
     await page.getByText('a heartbeat').waitFor();
     await page.getByText('412 bytes').click();
@@ -116,25 +116,25 @@ export const agentCases = [
 
   ['an agent shows its drift and the difference, is labelled, let go and pinned', async (page, server) => {
     await signInTo(page, server, `/agents/${uidOf(9)}`);
-    await page.getByText('It runs otherwise than node revision 1 says, in 2 places.').waitFor();
+    await page.getByText('It has drifted from node revision 1 in 2 places.').waitFor();
     await page.getByText('receivers.hostmetrics.collection_interval').waitFor();
-    await page.getByText('Offered against effective, line by line').click();
-    await page.getByRole('region', { name: 'Difference of configuration.yaml' }).waitFor();
+    await page.getByText('Diff of offered and effective config').click();
+    await page.getByRole('region', { name: 'Diff of configuration.yaml' }).waitFor();
     await look(page, 'an agent that drifted');
     await page.getByRole('button', { name: 'Edit labels' }).click();
-    await page.getByLabel('One key=value in a line').fill('env=lab\nrack=7');
-    await page.getByRole('button', { name: /^Save the labels of / }).click();
+    await page.getByLabel('One key=value per line').fill('env=lab\nrack=7');
+    await page.getByRole('button', { name: /^Save labels of / }).click();
     await page.getByRole('link', { name: 'rack=7' }).waitFor();
-    await page.getByRole('button', { name: 'Let it go' }).click();
-    await page.getByRole('button', { name: 'Let edge-full go' }).click();
-    await page.getByText('This server gives it no configuration.').waitFor();
+    await page.getByRole('button', { name: 'Unpin' }).click();
+    await page.getByRole('button', { name: 'Unpin edge-full' }).click();
+    await page.getByText('No configuration assigned.').waitFor();
     await page.getByRole('button', { name: 'Pin to a revision' }).click();
     await page.getByRole('dialog').getByLabel('Configuration').selectOption('gateway');
     await page.getByRole('button', { name: 'Pin edge-full to gateway revision 3' }).click();
-    await page.getByText('gateway revision 3: runs the configuration that it was given.').waitFor();
-    await page.getByRole('button', { name: 'Take over what it runs' }).click();
+    await page.getByText('gateway revision 3: running the assigned configuration.').waitFor();
+    await page.getByRole('button', { name: 'Import effective config' }).click();
     await page.getByLabel('Name of the new configuration').fill('from-edge');
-    await page.getByRole('button', { name: 'Make the configuration from-edge' }).click();
+    await page.getByRole('button', { name: 'Create configuration from-edge' }).click();
     await page.getByRole('heading', { level: 1, name: 'from-edge' }).waitFor();
   }],
 ];

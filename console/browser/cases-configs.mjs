@@ -10,7 +10,7 @@ export const configCases = [
     await signInTo(page, server, '/configs');
     await page.getByRole('heading', { name: '4 configurations.' }).waitFor();
     await page.getByRole('link', { name: 'gateway' }).click();
-    await page.getByText('Revision 3 is the latest, saved by operator 20 h ago. 1 agent is given this configuration by 1 assignment.').waitFor();
+    await page.getByText('Revision 3 is the latest, saved by operator 20 h ago. Assigned to 1 agent by 1 assignment.').waitFor();
     await page.getByText('1 in sync').waitFor();
     await page.getByRole('link', { name: 'revision 2' }).click();
     await page.getByRole('heading', { name: 'gateway revision 2' }).waitFor();
@@ -22,24 +22,24 @@ export const configCases = [
 
   ['what is wrong is shown at its place while it is written, and a draft survives a reload', async (page, server) => {
     await signInTo(page, server, '/configs/gateway/edit');
-    await page.getByRole('heading', { name: 'You write revision 4 of gateway' }).waitFor();
-    await page.getByText('Nothing is changed yet.').waitFor();
+    await page.getByRole('heading', { name: 'Editing revision 4 of gateway' }).waitFor();
+    await page.getByText('No changes yet.').waitFor();
     await write(page, 'receivers:\n  otlp: [1\nexporters:\n');
     await page.getByText(/1 error\. A revision with errors cannot be saved/).waitFor();
     await page.locator('.problem.error').first().waitFor();
     await page.getByRole('button', { name: 'Save as revision 4' }).and(page.locator(':disabled')).waitFor();
-    await page.getByLabel('What changes, and why').fill('half done');
+    await page.getByLabel('Revision message').fill('half done');
     await page.getByText(/Draft kept in this browser/).waitFor();
     await page.reload();
-    await page.getByText(/Your draft from .* was kept in this browser and goes on here/).waitFor();
+    await page.getByText(/Restored your draft from .*/).waitFor();
     await page.getByText('otlp: [1').first().waitFor();
     await page.getByRole('button', { name: /^error collector.yaml:3/ }).click();
     await write(page, BASE.replace('exporters: [debug]', 'exporters: [debug, elsewhere]'));
-    await page.getByText('1 warning. It can be saved all the same.').waitFor();
+    await page.getByText('1 warning. Warnings do not block saving.').waitFor();
     await page.getByText('pipeline "traces" uses the exporter "elsewhere", which is not defined').first().waitFor();
     await write(page, BASE);
-    await page.getByText('The server finds nothing wrong.').waitFor();
-    await page.getByRole('button', { name: 'Show what changes' }).click();
+    await page.getByText('No problems found.').waitFor();
+    await page.getByRole('button', { name: 'Show changes' }).click();
     await page.getByText('exporter otlphttp/backend removed').waitFor();
     await page.getByText('1 pipeline is removed').waitFor();
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
@@ -50,16 +50,16 @@ export const configCases = [
 
   ['two people save at once: both versions are shown and nothing is lost', async (page, server) => {
     await signInTo(page, server, '/configs/node/edit');
-    await page.getByText('Nothing is changed yet.').waitFor();
+    await page.getByText('No changes yet.').waitFor();
     await write(page, BASE);
-    await page.getByText('The server finds nothing wrong.').waitFor();
+    await page.getByText('No problems found.').waitFor();
     await control(server, 'revise', { name: 'node', message: 'Quick repair', files: [{ name: 'collector.yaml', body: `${BASE}extensions:\n  zpages:\n` }] });
-    await page.getByRole('heading', { name: 'Revision 3 was saved by operator while you wrote yours, which began with revision 2.' }).waitFor();
+    await page.getByRole('heading', { name: 'Revision 3 was saved by operator while you were editing revision 2.' }).waitFor();
     await page.getByText('Quick repair').waitFor();
     await page.getByText('extension zpages added').waitFor();
     await page.getByText('extension zpages removed').waitFor();
     await look(page, 'a lost update');
-    await page.getByRole('button', { name: 'Go on with my draft, as revision 4' }).click();
+    await page.getByRole('button', { name: 'Keep my draft as revision 4' }).click();
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
     await page.getByText('Revision 4 is the latest, saved by admin').waitFor();
     await page.getByText('Quick repair').waitFor();
@@ -70,7 +70,7 @@ export const configCases = [
     await page.getByText(/Draft kept in this browser/).waitFor();
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
     await page.getByText('Revision 4 is the latest, saved by admin').waitFor();
-    await page.getByText('Back to revision 1').waitFor();
+    await page.getByText('Revert to revision 1').waitFor();
   }],
 
   ['a new configuration with two files is written, saved, described and deleted', async (page, server) => {
@@ -78,7 +78,7 @@ export const configCases = [
     await page.keyboard.press('g');
     await page.keyboard.press('c');
     await page.getByRole('button', { name: 'New configuration' }).click();
-    await page.getByText('It needs a name.').waitFor();
+    await page.getByText('Enter a name.').waitFor();
     await page.getByLabel('Name', { exact: true }).fill('web');
     await write(page, BASE);
     await page.getByRole('button', { name: 'Add a file' }).click();
@@ -86,26 +86,26 @@ export const configCases = [
     await write(page, 'remember\n');
     await page.getByRole('button', { name: 'collector.yaml' }).click();
     await page.getByText('receivers:', { exact: true }).first().waitFor();
-    await page.getByText('The server finds nothing wrong.').waitFor();
+    await page.getByText('No problems found.').waitFor();
     // Keys that mean something elsewhere are letters here, and Esc does not lead away.
-    await page.getByRole('textbox', { name: 'Text of the file' }).press('Escape');
+    await page.getByRole('textbox', { name: 'File contents' }).press('Escape');
     await page.getByRole('button', { name: 'Save as revision 1' }).click();
-    await page.getByText('No agent is given it: assign it to some.').waitFor();
+    await page.getByText('Not assigned to any agents.').waitFor();
     await page.getByText('remember').waitFor();
-    await page.getByRole('button', { name: 'Describe' }).click();
-    await page.getByLabel('What it is for').fill('The shop');
+    await page.getByRole('button', { name: 'Set description' }).click();
+    await page.getByLabel('Description').fill('The shop');
     await page.getByRole('button', { name: 'Save the description of web' }).click();
     await page.getByText('The shop').waitFor();
     await page.getByRole('button', { name: 'Delete', exact: true }).click();
     await look(page, 'the question before deleting');
-    await page.getByLabel('Type web to go on').fill('web');
+    await page.getByLabel('Type web to confirm').fill('web');
     await page.getByRole('button', { name: 'Delete web' }).click();
     await page.getByRole('heading', { name: '4 configurations.' }).waitFor();
   }],
 
   ['a viewer reads configurations and is told why nothing can be changed', async (page, server) => {
     await signInTo(page, { ...server, user: 'viewer', password: 'viewer' }, '/configs/gateway');
-    await page.getByText('This needs the role operator; you are signed in as viewer.').waitFor();
+    await page.getByText('Requires the operator role; your role is viewer.').waitFor();
     await page.getByRole('button', { name: 'Edit' }).and(page.locator(':disabled')).waitFor();
   }],
 ];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { look, open } from './steps.mjs';
+import { look, open, write } from './steps.mjs';
 
 /** Asks as `muster agent join` does; no agent connects after it. */
 async function join(server, token, machineId) {
@@ -18,12 +18,12 @@ async function join(server, token, machineId) {
 async function hostStory(page, server) {
   const name = `host-${Date.now().toString(36)}`;
   await signInTo(page, server, '/hosts');
-  await page.getByRole('heading', { name: 'No machine is a host yet.' }).waitFor();
+  await page.getByRole('heading', { name: 'No hosts yet' }).waitFor();
   await look(page, 'the real list without a host');
   await open(page, '/hosts/add');
   await page.getByLabel('Name').fill(name);
-  await page.getByRole('button', { name: 'Make the command' }).click();
-  const command = await page.getByRole('region', { name: 'command for the machine' }).innerText();
+  await page.getByRole('button', { name: 'Generate join command' }).click();
+  const command = await page.getByRole('region', { name: 'join command' }).innerText();
   const [token] = /mst_join_[0-9a-f]{64}/.exec(command) ?? [];
   await page.getByText('Waiting for the machine.').waitFor();
   await join(server, token, `machine-${name}`);
@@ -33,15 +33,15 @@ async function hostStory(page, server) {
   await page.getByRole('row', { name: /used/ }).getByRole('link', { name }).click();
 
   await page.getByRole('heading', { level: 1, name }).waitFor();
-  await page.getByText('no replica is meant to run there').waitFor();
+  await page.getByText('no replicas scheduled').waitFor();
   await page.getByText('Debian GNU/Linux 13 (trixie)').waitFor();
   await page.getByText('32.0 GiB of 64.0 GiB free').waitFor();
-  await page.getByText('This host has said nothing.').waitFor();
+  await page.getByText('No log entries').waitFor();
   await cli(server, ['hosts', 'set', name, '--cordon']);
   await page.getByRole('button', { name: 'Uncordon' }).waitFor();
   await page.getByRole('button', { name: 'Edit labels' }).click();
-  await page.getByLabel('One key=value in a line').fill('zone=a');
-  await page.getByRole('button', { name: `Save the labels of ${name}` }).click();
+  await page.getByLabel('One key=value per line').fill('zone=a');
+  await page.getByRole('button', { name: `Save labels of ${name}` }).click();
   await page.getByRole('link', { name: 'zone=a' }).waitFor();
   await page.getByTitle('host.change').first().waitFor();
   const [host] = JSON.parse(await cli(server, ['hosts', 'list', '-o', 'json'])).items;
@@ -49,16 +49,16 @@ async function hostStory(page, server) {
   await look(page, 'a real host');
 
   await page.getByRole('button', { name: 'Remove this host' }).click();
-  await page.getByLabel(`Type ${name} to go on`).fill(name);
+  await page.getByLabel(`Type ${name} to confirm`).fill(name);
   await page.getByRole('button', { name: `Remove ${name}` }).click();
-  await page.getByRole('heading', { name: 'No machine is a host yet.' }).waitFor();
+  await page.getByRole('heading', { name: 'No hosts yet' }).waitFor();
   assert.match(await cli(server, ['hosts', 'list']), /There is no host\./);
 }
 
 async function takenBack(page, server) {
   await signInTo(page, server, '/hosts/add');
   await page.getByLabel('Name').fill('taken-back');
-  await page.getByRole('button', { name: 'Make the command' }).click();
+  await page.getByRole('button', { name: 'Generate join command' }).click();
   const row = page.getByRole('row', { name: /taken-back/ });
   await row.getByRole('button', { name: /^Revoke join token/ }).click();
   await page.getByRole('button', { name: 'Revoke 1 token' }).click();
@@ -66,7 +66,23 @@ async function takenBack(page, server) {
   assert.match(await cli(server, ['hosts', 'tokens', 'list']), /revoked +taken-back/);
 }
 
+async function hostAccess(page, server) {
+  await signInTo(page, server, '/deploy?project=proxy');
+  await write(page, 'services:\n  edge:\n    image: nginx:1.29\n    network_mode: host\n  probe:\n    image: nginx:1.29\n    privileged: true\n');
+  const refusal = page.getByRole('alert').filter({ hasText: 'these services need host access' });
+  assert.match(await refusal.innerText(), /\n {2}edge \(compose\.yaml:2\): network_mode: host\n {2}probe \(compose\.yaml:5\): privileged/);
+  await look(page, 'a refusal of host access');
+  await page.getByLabel('Allow host access').check();
+  await refusal.waitFor({ state: 'hidden' });
+  // The plan is still blocked, but only because this server has no hosts.
+  await page.getByRole('link', { name: 'Add a host' }).first().waitFor();
+  await page.reload();
+  await refusal.waitFor();
+  assert.equal(await page.getByLabel('Allow host access').isChecked(), false);
+}
+
 export const demoHostCases = [
+  ['host access is refused line by line until allowed, and consent is not saved with the draft', hostAccess, { refusals: [401], width: 360 }],
   ['a machine joins with what the console made, and console and command line say the same of it', hostStory, { refusals: [401] }],
   ['a join token that the console took back is revoked on the command line too', takenBack, { refusals: [401] }],
 ];

@@ -28,12 +28,12 @@ async function toDemoAgent(page) {
 }
 
 async function inSync(page, what) {
-  await page.getByText(`${what}: runs the configuration that it was given.`).waitFor();
+  await page.getByText(`${what}: running the assigned configuration.`).waitFor();
 }
 
 /** Saves what was written and waits for the page that says so. */
 async function saved(page, revision) {
-  await page.getByText(/The server finds nothing wrong|It can be saved all the same/).waitFor();
+  await page.getByText(/No problems found|Warnings do not block saving/).waitFor();
   await page.getByRole('button', { name: `Save as revision ${revision}` }).click();
   await page.getByText(`Revision ${revision} is the latest`).waitFor();
 }
@@ -41,7 +41,7 @@ async function saved(page, revision) {
 async function newcomer(page, server) {
   await arrive(page, server);
   await toDemoAgent(page);
-  await page.getByText('This server gives it no configuration.').waitFor();
+  await page.getByText('No configuration assigned.').waitFor();
   await page.getByText('collection_interval: 10s').waitFor();
 
   await page.getByRole('link', { name: 'Configurations', exact: true }).click();
@@ -50,10 +50,10 @@ async function newcomer(page, server) {
   await write(page, GOOD);
   await saved(page, 1);
   await page.getByRole('link', { name: 'Assign to agents' }).click();
-  await page.getByRole('combobox', { name: 'Agents, by selector' }).fill(DEMO);
+  await page.getByRole('combobox', { name: 'Agent selector' }).fill(DEMO);
   await page.getByRole('heading', { name: /^1 of 1 agent that matches would get first revision 1/ }).waitFor();
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
-  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent has it.' }).waitFor();
+  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent applied.' }).waitFor();
   await toDemoAgent(page);
   await inSync(page, 'first revision 1');
   await look(page, 'the demo agent in sync');
@@ -63,16 +63,16 @@ async function broken(page) {
   await page.getByRole('link', { name: 'Configurations', exact: true }).click();
   await page.getByRole('link', { name: 'first', exact: true }).click();
   await page.getByRole('button', { name: 'Edit' }).click();
-  await page.getByText('Nothing is changed yet.').waitFor();
+  await page.getByText('No changes yet.').waitFor();
   await write(page, BROKEN);
   await saved(page, 2);
   await page.getByRole('link', { name: 'Roll out revision 2 there' }).click();
   await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
-  await page.getByText(/^Paused by itself.*: 1 agent failed\.$/).waitFor();
+  await page.getByText(/^Paused automatically.*: 1 agent failed\.$/).waitFor();
   await page.getByText(REASON).first().waitFor();
   await look(page, 'the rollout that the demo agent stopped');
-  await page.getByRole('alert').filter({ hasText: 'Paused by itself' }).getByRole('link').click();
-  await page.getByText('The agent could not apply it.').waitFor();
+  await page.getByRole('alert').filter({ hasText: 'Paused automatically' }).getByRole('link').click();
+  await page.getByText('The agent failed to apply the configuration.').waitFor();
   await page.getByText(REASON).first().waitFor();
   await look(page, 'the demo agent that failed');
 }
@@ -82,7 +82,7 @@ async function rolledBack(page) {
   await page.locator('tbody tr', { hasText: 'gets first' }).locator('[data-row]').click();
   await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
   await page.getByRole('button', { name: 'Roll back 1 agent' }).click();
-  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent has it.' }).waitFor();
+  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent applied.' }).waitFor();
   await toDemoAgent(page);
   await inSync(page, 'first revision 1');
 }
@@ -110,17 +110,17 @@ async function byCommands(page, server) {
   const said = await server.cli(['assignments', 'set-revision', id, '2', '--yes', '--wait']);
   assert.equal(said.code, 5, said.out + said.err);
   assert.match(said.out + said.err, REASON);
-  await page.getByText('The agent could not apply it.').waitFor();
+  await page.getByText('The agent failed to apply the configuration.').waitFor();
   await page.getByText(REASON).first().waitFor();
 
   await cli(server, ['assignments', 'rollback', id, '1', '--yes', '--wait']);
   await inSync(page, 'shop revision 1');
   // What happened and why stands on the agent's page, and the command says the same.
-  await page.getByRole('region', { name: 'What happened' }).getByTitle('assignment.set-revision').first().waitFor();
+  await page.getByRole('region', { name: 'Timeline' }).getByTitle('assignment.set-revision').first().waitFor();
   const { uid } = /agents\/(?<uid>[0-9a-f-]+)$/.exec(page.url()).groups;
   assert.match(await cli(server, ['agents', 'timeline', uid]), /assignment\.set-revision/);
   // It reports its health again and again, so there is soon a message.
-  await page.getByText('Messages as they pass').click();
+  await page.getByText('Live messages').click();
   await page.getByText('→ from agent').first().waitFor();
   await page.getByText('← to agent').first().waitFor();
   await look(page, 'the demo agent with its messages');

@@ -12,9 +12,9 @@ const ticked = (page) => page.locator('li.done bdi').allInnerTexts();
 /** The machine runs what the console shows; the console's list follows it, step by step, and is not touched meanwhile. */
 async function becomesHost(page, { machine }) {
   await go(page, 'Hosts');
-  await heading(page, 'No machine is a host yet.');
-  await page.getByRole('button', { name: 'Make the command' }).click();
-  const command = await page.getByRole('region', { name: 'command for the machine' }).innerText();
+  await heading(page, 'No hosts yet');
+  await page.getByRole('button', { name: 'Generate join command' }).click();
+  const command = await page.getByRole('region', { name: 'join command' }).innerText();
   await page.getByText('Waiting for the machine.').waitFor();
   assert.deepEqual(await ticked(page), []);
 
@@ -22,17 +22,17 @@ async function becomesHost(page, { machine }) {
   await machine('paste', command);
   await page.getByText(`joined as ${machine.name}`).waitFor();
   await page.getByText(`connected from ${machine.address}, agent `).waitFor();
-  await page.getByText('its container engine answers: none does yet, install Docker or start it').waitFor();
+  await page.getByText('container engine not detected, install or start Docker').waitFor();
   assert.equal((await ticked(page)).length, 2);
   await look(page, 'a machine without an engine');
 
   await machine('engine', true);
-  await page.getByText(`engine ${machine.engine} answers`).waitFor();
+  await page.getByText(`engine ${machine.engine} available`).waitFor();
   await page.getByRole('status').getByText('is ready.').waitFor();
   assert.equal((await ticked(page)).length, 4);
   await page.getByRole('status').getByRole('link', { name: machine.name }).click();
   await heading(page, machine.name);
-  await page.getByText('no replica is meant to run there').waitFor();
+  await page.getByText('no replicas scheduled').waitFor();
   await page.getByText('no container engine answers there').waitFor({ state: 'hidden' });
   await look(page, 'the host');
 }
@@ -49,9 +49,9 @@ async function deploysFirst(page, server) {
   await go(page, 'Services');
   await page.getByRole('button', { name: 'Deploy', exact: true }).click();
   await deploy(page, server, 'v1', ['web new', `2 replicas, starts, on ${server.machine.name}`]);
-  await heading(page, 'Deployment 1 of page is done: 1 service as it said.');
+  await heading(page, 'Deployment 1 of page is done: 1 service changed.');
   await page.getByRole('link', { name: 'web', exact: true }).click();
-  await heading(page, 'page/web runs as it should, with 2 replicas.');
+  await heading(page, 'page/web is running with 2 replicas.');
   for (const replica of ['web-1', 'web-2']) {
     const row = page.getByRole('row', { name: new RegExp(`^${replica}`) });
     await row.getByText('healthy', { exact: true }).waitFor();
@@ -75,10 +75,10 @@ async function followsLogs(page, { machine }) {
 /** A release that cannot come is told in the engine's words, and nobody who asks the page notices. */
 async function missingImage(page, server) {
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
-  await heading(page, 'Project page: the only service runs as it should.');
-  await page.getByRole('button', { name: 'Deploy again' }).click();
+  await heading(page, 'Project page: 1 service is in its desired state.');
+  await page.getByRole('button', { name: 'Redeploy' }).click();
   await deploy(page, server, 'none', ['web changed', 'image lab/web:v1 → lab/web:none']);
-  await heading(page, 'Deployment 2 of page failed and was rolled back: the services run what they ran before.');
+  await heading(page, 'Deployment 2 of page failed and was rolled back.');
   await page.getByText('lab/web:none').first().waitFor();
   await look(page, 'a real deployment that was rolled back');
   await server.machine('kept', 'v1');
@@ -87,14 +87,14 @@ async function missingImage(page, server) {
 /** Another release, and the way back from it, without a gap. */
 async function thereAndBack(page, server) {
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
-  await page.getByRole('button', { name: 'Deploy again' }).click();
+  await page.getByRole('button', { name: 'Redeploy' }).click();
   await deploy(page, server, 'v2', ['image lab/web:v1 → lab/web:v2']);
-  await heading(page, 'Deployment 3 of page is done: 1 service as it said.');
+  await heading(page, 'Deployment 3 of page is done: 1 service changed.');
   await server.machine('serves', 'v2');
   await page.getByRole('link', { name: 'web', exact: true }).click();
   await page.getByRole('button', { name: 'Roll back to release 1' }).first().click();
   await page.getByRole('button', { name: 'Roll 1 service back to release 1' }).click();
-  await heading(page, 'Deployment 4 of page is done: 1 service as it said.');
+  await heading(page, 'Deployment 4 of page is done: 1 service changed.');
   await server.machine('serves', 'v1');
   await server.machine('kept', 'v1');
 }
@@ -104,16 +104,16 @@ async function removes(page, { machine }) {
   await machine('leave');
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
   await page.getByRole('button', { name: 'Remove this project' }).click();
-  await page.getByLabel('Type page to go on').fill('page');
+  await page.getByLabel('Type page to confirm').fill('page');
   await page.getByRole('button', { name: 'Remove 1 service' }).click();
-  await heading(page, 'Deployment 5 of page is done: 1 service as it said.');
+  await heading(page, 'Deployment 5 of page is done: 1 service changed.');
   await machine('gone');
   await go(page, 'Hosts');
   await page.getByRole('link', { name: machine.name, exact: true }).click();
   await page.getByRole('button', { name: 'Remove this host' }).click();
-  await page.getByLabel(`Type ${machine.name} to go on`).fill(machine.name);
+  await page.getByLabel(`Type ${machine.name} to confirm`).fill(machine.name);
   await page.getByRole('button', { name: `Remove ${machine.name}` }).click();
-  await heading(page, 'No machine is a host yet.');
+  await heading(page, 'No hosts yet');
 }
 
 async function fromNothing(page, server) {

@@ -8,7 +8,7 @@ const LOOKS = [['light', 1440], ['dark', 768], ['dark', 360], ['light', 360]];
 
 /** Opens the command twins: they are part of the screen. */
 async function unfold(page) {
-  const twins = page.getByText('as a command');
+  const twins = page.getByText('CLI and API');
   if ((await twins.count()) > 0 && (await page.getByRole('dialog').count()) === 0) await twins.first().click();
 }
 

@@ -11,6 +11,7 @@ import { configCases } from './cases-configs.mjs';
 import { crowdCases } from './cases-crowd.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { lookCases } from './cases-looks.mjs';
+import { navigationCases } from './cases-navigation.mjs';
 import { serviceCases } from './cases-services.mjs';
 import { story } from './story.mjs';
 import { control, open, rowOf, signedIn, uidOf } from './steps.mjs';
@@ -23,7 +24,7 @@ const using = [
     await page.getByLabel('User name').fill('admin');
     await page.getByLabel('Password').fill('wrong');
     await page.getByRole('button', { name: 'Sign in' }).click();
-    await page.getByText('The name or the password is wrong.').waitFor();
+    await page.getByText('Incorrect user name or password.').waitFor();
     await page.getByText('muster admin reset-login').waitFor();
     await page.getByLabel('Password').fill('admin');
     await page.keyboard.press('Enter');
@@ -80,7 +81,7 @@ const using = [
     await page.getByRole('combobox', { name: 'Selector' }).press('Enter');
     await page.getByText("column 14: expected a key, found '='").waitFor();
     // Nothing of an older list stands there as if it were the answer.
-    await page.getByRole('heading', { name: 'No agents are shown: the selector cannot be read.' }).waitFor();
+    await page.getByRole('heading', { name: 'Invalid selector' }).waitFor();
     assert.equal(await page.locator('[data-row]').count(), 0);
     assert.equal(await page.getByRole('combobox', { name: 'Selector' }).getAttribute('aria-invalid'), 'true');
     await page.getByRole('combobox', { name: 'Selector' }).press('Escape');
@@ -95,7 +96,7 @@ const using = [
     // By the address, as a link in a message does: without a click that takes the focus first.
     await open(page, `/agents/${uidOf(1)}`);
     await page.getByRole('heading', { name: 'Identity' }).waitFor();
-    await page.getByRole('region', { name: 'What happened' }).getByText('connected').first().waitFor();
+    await page.getByRole('region', { name: 'Timeline' }).getByText('connected').first().waitFor();
     assert.ok(page.url().endsWith(uidOf(1)), page.url());
   }],
 
@@ -106,7 +107,7 @@ const using = [
     await page.getByLabel('show replaced').check();
     await rowOf(page, 11).waitFor();
     await rowOf(page, 11).getByRole('link').click();
-    await page.getByRole('link', { name: 'Go to the agent that took its place' }).click();
+    await page.getByRole('link', { name: 'View its replacement' }).click();
     await page.waitForURL(new RegExp(uidOf(10)));
   }],
 
@@ -152,7 +153,7 @@ const live = [
   ['a lost stream is shown, heals, and what was missed is read', async (page, server) => {
     await signedIn(page, server);
     await control(server, 'streams', { refuse: true });
-    await page.getByText(/not live.*trying again/).waitFor();
+    await page.getByText(/not live.*reconnecting/).waitFor();
     await control(server, 'set', { uid: uidOf(1), state: 'disconnected' });
     await control(server, 'streams', { refuse: false });
     await page.getByText('live', { exact: true }).waitFor();
@@ -162,7 +163,7 @@ const live = [
   ['an empty fleet teaches, and the first agent turns up by itself', async (page, server) => {
     await control(server, 'clear');
     await signIn(page, server);
-    await page.getByRole('heading', { name: 'No agent has connected yet.' }).waitFor();
+    await page.getByRole('heading', { name: 'No agents yet' }).waitFor();
     await page.getByText('Waiting for an agent.').waitFor();
     await page.getByText('endpoint: wss://muster.example.net:4320/v1/opamp').waitFor();
     await scan(page, 'the empty list');
@@ -190,7 +191,7 @@ const overview = [
   ['the overview says what is true of configurations and leads to the agents that it counts', async (page, server) => {
     await signIn(page, server);
     await page.getByRole('heading', { name: '10 agents: 8 connected, 1 silent, 1 disconnected. 1 unhealthy.' }).waitFor();
-    await page.getByText('2 of 5 agents that have a configuration from here run it; 1 failed, 1 drifted, 1 applying.').waitFor();
+    await page.getByText('2 of 5 agents with an assigned configuration in sync; 1 failed, 1 drifted, 1 applying.').waitFor();
     await page.getByText('Agent exited unexpectedly with exit code 1').waitFor();
     await page.getByText('None. All assignments').waitFor();
     await page.getByRole('link', { name: '1 drifted' }).click();
@@ -203,13 +204,13 @@ const connecting = [
     await signedIn(page, server);
     await page.goto(`${server.url}/connect`);
     await page.getByText('live', { exact: true }).waitFor();
-    await page.getByRole('button', { name: 'Make a token' }).click();
+    await page.getByRole('button', { name: 'Create token' }).click();
     const line = page.getByText(/^export OPAMP_TOKEN=mock_/);
     await line.waitFor();
     const text = await line.textContent();
-    await page.getByRole('tab', { name: 'Just try it' }).click();
+    await page.getByRole('tab', { name: 'Demo' }).click();
     await page.getByText('muster dev', { exact: true }).waitFor();
-    await page.getByRole('tab', { name: 'Collector, as it is' }).click();
+    await page.getByRole('tab', { name: 'Collector with extension' }).click();
     assert.equal(await line.textContent(), text);
     await control(server, 'add', { n: 60, name: 'newcomer', fields: { connected_since: new Date().toISOString() } });
     await page.getByRole('link', { name: 'newcomer' }).waitFor();
@@ -223,9 +224,9 @@ const agentPage = [
     await rowOf(page, 3).getByRole('link').click();
     await page.getByRole('heading', { level: 1, name: 'otelcol-node' }).waitFor();
     await page.getByText('export failed: 429 Too Many Requests').waitFor();
-    await page.getByText('secrets in it are masked').waitFor();
+    await page.getByText('secrets are masked; the agent').waitFor();
     await page.getByText('process.pid').waitFor();
-    await page.getByText('as a command').click();
+    await page.getByText('CLI and API').click();
     await page.getByText(`muster agents show ${uidOf(3)}`).waitFor();
     await control(server, 'set', { uid: uidOf(3), state: 'disconnected', healthy: true });
     await page.getByText(/^Disconnected; it was last healthy/).waitFor();
@@ -237,9 +238,9 @@ const agentPage = [
     await page.getByText("this agent is the Collector's opamp extension: it can be seen, not configured; run it under the supervisor to configure it").waitFor();
     await page.getByText('How to run it under the supervisor').click();
     await page.getByText('opampsupervisor --config supervisor.yaml').waitFor();
-    await page.getByText('It accepts no configuration; see above.').waitFor();
-    await page.getByRole('link', { name: 'A token for it, and more' }).click();
-    await page.getByRole('tab', { name: 'Collector, supervised' }).waitFor();
+    await page.getByText('Remote configuration is not supported; see above.').waitFor();
+    await page.getByRole('link', { name: 'Get a token and setup instructions' }).click();
+    await page.getByRole('tab', { name: 'Collector with supervisor' }).waitFor();
   }],
 
   ['forgetting is off while an agent is here, and asks for the name when it is gone', async (page, server) => {
@@ -249,7 +250,7 @@ const agentPage = [
     await page.goto(`${server.url}/agents/${uidOf(7)}`);
     await page.getByRole('button', { name: 'Forget this agent' }).click();
     await scan(page, 'the dialog');
-    await page.getByLabel('Name of the agent').fill('report-python');
+    await page.getByLabel('Agent name').fill('report-python');
     await page.getByRole('button', { name: 'Forget report-python' }).click();
     await page.getByRole('heading', { name: /^9 agents/ }).waitFor();
     assert.equal(await rowOf(page, 7).count(), 0);
@@ -258,9 +259,9 @@ const agentPage = [
   ['an unknown agent and an unknown page say so', async (page, server) => {
     await signedIn(page, server);
     await page.goto(`${server.url}/agents/nobody`);
-    await page.getByRole('heading', { name: 'There is no agent with this id.' }).waitFor();
+    await page.getByRole('heading', { name: 'Agent not found' }).waitFor();
     await page.goto(`${server.url}/somewhere`);
-    await page.getByRole('heading', { name: 'There is no such page.' }).waitFor();
+    await page.getByRole('heading', { name: 'Page not found' }).waitFor();
   }, { refusals: [404] }],
 ];
 
@@ -281,7 +282,7 @@ const keyboard = [
     await page.keyboard.press('Escape');
     await page.waitForURL(`${server.url}/agents`);
     await page.keyboard.press('?');
-    await page.getByRole('dialog', { name: 'Keys' }).waitFor();
+    await page.getByRole('dialog', { name: 'Keyboard shortcuts' }).waitFor();
     await page.keyboard.press('Escape');
     await page.locator('dialog').waitFor({ state: 'detached' });
     await page.keyboard.press('g');
@@ -327,10 +328,11 @@ const scans = ['light', 'dark'].flatMap((theme) =>
     await signIn(page, server);
     await page.getByRole('heading', { name: 'Versions' }).waitFor();
     await look('overview');
+    if (width < 1024) await page.getByRole('button', { name: 'Menu' }).click();
     await page.getByRole('link', { name: 'Agents', exact: true }).click();
     await page.locator('[data-row]').first().waitFor();
     await page.keyboard.press('ArrowDown');
-    await page.getByText('as a command').click();
+    await page.getByText('CLI and API').click();
     await look('agents');
     for (const n of [1, 2, 3, 4, 5, 6, 7, 8, 9, 11]) {
       await page.goto(`${server.url}/agents/${uidOf(n)}`);
@@ -350,6 +352,6 @@ const scans = ['light', 'dark'].flatMap((theme) =>
 /** Every case meets the 401 that says "nobody is signed in yet". */
 const REFUSALS = [401];
 
-export const mockCases = [['an agent is given a configuration, then a broken one, and is rolled back', story], ...configCases, ...serviceCases, ...assignmentCases, ...agentCases, ...accessCases, ...hostCases, ...using, ...live, ...overview, ...connecting, ...agentPage, ...keyboard, ...scans, ...lookCases, ...crowdCases].map(([name, body, options = {}]) => [
+export const mockCases = [['an agent is given a configuration, then a broken one, and is rolled back', story], ...configCases, ...serviceCases, ...assignmentCases, ...agentCases, ...accessCases, ...hostCases, ...using, ...live, ...overview, ...connecting, ...agentPage, ...keyboard, ...navigationCases, ...scans, ...lookCases, ...crowdCases].map(([name, body, options = {}]) => [
   name, body, { ...options, refusals: [...REFUSALS, ...(options.refusals ?? [])] },
 ]);

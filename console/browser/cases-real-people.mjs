@@ -21,7 +21,7 @@ async function labels(page, server) {
   const { row, uid } = await anyAgent(page);
   await row.getByRole('checkbox').check();
   await page.getByRole('button', { name: 'Label 1 agent' }).click();
-  await page.getByLabel('Set, one key=value in a line').fill(label);
+  await page.getByLabel('Labels to set, one key=value per line').fill(label);
   await page.getByRole('dialog').getByRole('button', { name: 'Label 1 agent' }).click();
   await page.getByText('1 agent labelled').waitFor();
   await open(page, `/agents?selector=${encodeURIComponent(label)}`);
@@ -30,8 +30,8 @@ async function labels(page, server) {
   await page.locator(`tr[data-key="${uid}"]`).getByRole('link').click();
   await page.getByRole('link', { name: label }).waitFor();
   await page.getByRole('button', { name: 'Edit labels' }).click();
-  await page.getByLabel('One key=value in a line').fill('');
-  await page.getByRole('button', { name: /^Save the labels of / }).click();
+  await page.getByLabel('One key=value per line').fill('');
+  await page.getByRole('button', { name: /^Save labels of / }).click();
   await page.getByText('No labels.').waitFor();
   await open(page, `/activity?action=label&object=${encodeURIComponent(`agent/${uid}`)}`);
   await page.getByTitle('label.change').first().waitFor();
@@ -41,8 +41,8 @@ async function savedViews(page, server) {
   const name = `Healthy ones ${stamp()}`;
   await signInTo(page, server, '/agents?health=healthy');
   await page.getByRole('button', { name: 'Saved views' }).click();
-  await page.getByLabel('Save these filters and this order as').fill(name);
-  await page.getByRole('button', { name: 'Save the view' }).click();
+  await page.getByLabel('Save filters and sort order as').fill(name);
+  await page.getByRole('button', { name: 'Save view' }).click();
   await page.getByRole('link', { name }).waitFor();
   await look(page, 'the views');
   await page.keyboard.press('Escape');
@@ -62,7 +62,7 @@ async function madeUser(page, role) {
   await page.getByLabel('Name', { exact: true }).fill(user);
   await page.locator('form', { has: page.getByRole('button', { name: 'Add a user' }) }).getByLabel('Role').selectOption(role);
   await page.getByRole('button', { name: 'Add a user' }).click();
-  await page.getByText(`The password of ${user}`).waitFor();
+  await page.getByText(`Password for ${user}`).waitFor();
   const password = (await page.getByRole('region', { name: 'password', exact: true }).textContent()).trim();
   await row.waitFor();
   return { user, password, row };
@@ -78,8 +78,8 @@ async function users(page, server) {
   const theirs = await other.newPage();
   theirs.setDefaultTimeout(Number(process.env.BROWSER_TIMEOUT_MS ?? 15_000));
   await signInTo(theirs, { url: server.url, user, password }, '/new-config');
-  await theirs.getByText(`This needs the role operator; you are signed in as viewer.`).first().waitFor();
-  await page.getByRole('button', { name: 'I have it' }).click();
+  await theirs.getByText(`Requires the operator role; your role is viewer.`).first().waitFor();
+  await page.getByRole('button', { name: 'Done' }).click();
   // The next page ends what this one has not been answered yet.
   await Promise.all([
     page.waitForResponse((answer) => answer.request().method() === 'PATCH' && answer.ok()),
@@ -90,7 +90,7 @@ async function users(page, server) {
   await look(page, 'the activity of one user');
   await open(page, '/settings');
   await row.getByRole('button', { name: 'Delete' }).click();
-  await page.getByLabel(`Type ${user} to go on`).fill(user);
+  await page.getByLabel(`Type ${user} to confirm`).fill(user);
   await page.getByRole('button', { name: 'Delete 1 user' }).click();
   await row.waitFor({ state: 'detached' });
   await theirs.reload();
@@ -101,12 +101,12 @@ async function users(page, server) {
 async function apiTokens(page, server) {
   const label = `ci-${stamp()}`;
   await signInTo(page, server, '/settings');
-  const form = page.locator('form', { has: page.getByRole('button', { name: 'Make a token' }) });
+  const form = page.locator('form', { has: page.getByRole('button', { name: 'Create token' }) });
   await form.getByLabel('Label').fill(label);
   await form.getByLabel('Role').selectOption('viewer');
-  await form.getByRole('button', { name: 'Make a token' }).click();
+  await form.getByRole('button', { name: 'Create token' }).click();
   const token = (await page.getByText(/^muster_api_/).textContent()).trim();
-  await page.getByRole('button', { name: 'I have it' }).click();
+  await page.getByRole('button', { name: 'Done' }).click();
   const ask = () => page.evaluate(async (bearer) => (await fetch('/api/v1/overview', { credentials: 'omit', headers: { authorization: `Bearer ${bearer}` } })).status, token);
   assert.equal(await ask(), 200);
   await page.getByRole('button', { name: `Revoke ${label}` }).click();
@@ -119,7 +119,7 @@ async function enrolmentTokens(page, server) {
   const label = `edge-${stamp()}`;
   await signInTo(page, server, '/connect');
   await page.getByLabel('Label').fill(label);
-  await page.getByRole('button', { name: 'Make a token' }).click();
+  await page.getByRole('button', { name: 'Create token' }).click();
   await page.getByText(/^export OPAMP_TOKEN=/).waitFor();
   await open(page, '/settings');
   const row = page.getByRole('row', { name: new RegExp(label) });
@@ -132,12 +132,12 @@ async function enrolmentTokens(page, server) {
 
 async function activity(page, server) {
   await signInTo(page, server, '/activity');
-  await page.getByRole('heading', { name: /things? (was|were) done\.$/ }).waitFor();
-  await page.getByLabel('What', { exact: true }).fill('session');
-  await page.getByLabel('What', { exact: true }).press('Enter');
+  await page.getByRole('heading', { name: /\d events?\.$/ }).waitFor();
+  await page.getByLabel('Action', { exact: true }).fill('session');
+  await page.getByLabel('Action', { exact: true }).press('Enter');
   await page.waitForURL(/action=session/);
   await page.getByTitle('session.begin').first().waitFor();
-  await page.getByText('as a command').click();
+  await page.getByText('CLI and API').click();
   await page.getByText('muster audit --action session').waitFor();
   const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Export CSV' }).click()]);
   assert.equal(file.suggestedFilename(), 'audit.csv');

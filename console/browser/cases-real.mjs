@@ -19,16 +19,16 @@ export const realCases = [
     await page.getByRole('heading', { name: 'Identity' }).waitFor();
     assert.ok(page.url().endsWith(`/agents/${uid}`));
     await page.getByText(uid, { exact: true }).first().waitFor();
-    await page.getByRole('heading', { name: 'What it can do' }).waitFor();
+    await page.getByRole('heading', { name: 'Capabilities' }).waitFor();
     await scan(page, 'the agent');
   }, { refusals: [401] }],
 
   ['the address of a list and of an agent can be loaded anew, and an unknown agent is told', async (page, server) => {
     await signIn(page, server);
     await page.goto(`${server.url}/agents?q=no-such-agent-anywhere`);
-    await page.getByText('No agent matches.').waitFor();
+    await page.getByText('No matching agents').waitFor();
     await page.goto(`${server.url}/agents/00000000-0000-7000-8000-000000000000`);
-    await page.getByText('There is no agent with this id.').waitFor();
+    await page.getByText('Agent not found').waitFor();
     await page.goto(`${server.url}/connect`);
     await page.getByRole('tab').first().waitFor();
     await scan(page, 'connect');
@@ -38,7 +38,7 @@ export const realCases = [
     await signInTo(page, server, '/agents');
     await page.getByRole('combobox', { name: 'Selector' }).fill('a in (');
     await page.getByRole('combobox', { name: 'Selector' }).press('Enter');
-    await page.getByText('The selector cannot be read').waitFor();
+    await page.getByText('Invalid selector', { exact: true }).waitFor();
   }, { refusals: [400, 401] }],
 
   ['a wrong password is refused and signing out ends the session', async (page, server) => {
@@ -46,7 +46,7 @@ export const realCases = [
     await page.getByLabel('User name').fill('nobody');
     await page.getByLabel('Password').fill('not the password');
     await page.getByRole('button', { name: 'Sign in' }).click();
-    await page.getByText('The name or the password is wrong.').waitFor();
+    await page.getByText('Incorrect user name or password.').waitFor();
     await signIn(page, server);
     await page.getByRole('button', { name: 'Sign out' }).click();
     await page.getByText('You are signed out.').waitFor();

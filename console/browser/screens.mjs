@@ -41,10 +41,10 @@ export const SCREENS = [
     await open(page, '/agents?selector=tier%3Dworker');
     await rows(page);
     for (const n of [12, 13, 14]) await rowOf(page, n).getByRole('checkbox').check();
-    await page.getByText('3 agents marked').waitFor();
+    await page.getByText('3 agents selected').waitFor();
   }],
   ['agents-selector-wrong', async (page) => (await open(page, '/agents?selector=a%20%3D%3D%3D%3D%20b'), await page.getByRole('alert').waitFor()), { refusals: [400] }],
-  ['agents-none', async (page) => (await open(page, '/agents?q=nobody'), await page.getByText('No agent matches.').waitFor())],
+  ['agents-none', async (page) => (await open(page, '/agents?q=nobody'), await page.getByText('No matching agents').waitFor())],
   ['agents-completion', async (page) => {
     await open(page, '/agents');
     await rows(page);
@@ -57,8 +57,8 @@ export const SCREENS = [
   ['agent-failed', async (page) => agent(page, 4), { whole: true }],
   ['agent-drifted', async (page) => {
     await agent(page, 9);
-    await page.getByText('Offered against effective, line by line').click();
-    await page.getByRole('region', { name: 'Difference of configuration.yaml' }).waitFor();
+    await page.getByText('Diff of offered and effective config').click();
+    await page.getByRole('region', { name: 'Diff of configuration.yaml' }).waitFor();
   }, { whole: true }],
   ['agent-extension', async (page) => agent(page, 2), { whole: true }],
   ['agents-columns', async (page) => {
@@ -74,13 +74,13 @@ export const SCREENS = [
   ['revision', async (page) => (await open(page, '/configs/gateway/revisions/3'), await heading(page, 'gateway revision 3'), await page.getByText('debug').first().waitFor()), { whole: true }],
   ['edit', async (page) => {
     await open(page, '/configs/gateway/edit');
-    await page.getByText('Nothing is changed yet.').waitFor();
+    await page.getByText('No changes yet.').waitFor();
     await write(page, 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug, elsewhere]\n');
-    await page.getByText('1 warning. It can be saved all the same.').waitFor();
+    await page.getByText('1 warning. Warnings do not block saving.').waitFor();
   }, { whole: true }],
   ['edit-wrong', async (page) => {
     await open(page, '/configs/node/edit');
-    await page.getByText('Nothing is changed yet.').waitFor();
+    await page.getByText('No changes yet.').waitFor();
     await write(page, 'a: [1\nb: c\n');
     await page.locator('.problem.error').first().waitFor();
   }],
@@ -90,37 +90,37 @@ export const SCREENS = [
   ['assign-completion', async (page) => {
     await open(page, '/new-assignment?config=node');
     await rows(page);
-    await page.getByRole('combobox', { name: 'Agents, by selector' }).fill('ser');
+    await page.getByRole('combobox', { name: 'Agent selector' }).fill('ser');
     await page.getByRole('option', { name: 'service.name', exact: true }).waitFor();
   }],
   ['rollout', async (page, { paused }) => (await open(page, `/assignments/${paused}`), await heading(page, 'Failures'), await rows(page)), { whole: true }],
   ['hosts', async (page) => (await open(page, '/hosts'), await rows(page), await page.keyboard.press('ArrowDown'))],
-  ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No host matches.').waitFor())],
-  ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'What was done to it'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
+  ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No matching hosts').waitFor())],
+  ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'History'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
   ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('ended with exit code 1').waitFor()), { whole: true }],
   ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no answer from the control plane').waitFor()), { whole: true }],
   ['host-labels', async (page) => {
     await open(page, '/hosts/eu-1');
     await page.getByRole('button', { name: 'Edit labels' }).click();
-    await page.getByLabel('One key=value in a line').fill('zone=b');
+    await page.getByLabel('One key=value per line').fill('zone=b');
     await page.getByRole('dialog').getByText('muster hosts set eu-1 -l zone=b').waitFor();
   }],
   ['host-cordon', async (page) => (await open(page, '/hosts/edge-7'), await page.getByRole('button', { name: 'Cordon' }).click(), await page.getByRole('dialog').getByText('muster hosts set edge-7 --cordon').waitFor())],
   ['host-add', async (page, { mock }) => {
     await open(page, '/hosts/add');
     await page.getByLabel('Name').fill('eu-3');
-    await page.getByRole('button', { name: 'Make the command' }).click();
+    await page.getByRole('button', { name: 'Generate join command' }).click();
     await page.getByText('Waiting for the machine.').waitFor();
     mock.hosts.join();
     await page.getByText('joined as eu-3').waitFor();
   }, { whole: true }],
   ['services', async (page) => (await open(page, '/services'), await rows(page)), { whole: true }],
-  ['services-none', async (page) => (await open(page, '/services?q=nothing-is-called-so'), await page.getByText('No service matches.').waitFor())],
+  ['services-none', async (page) => (await open(page, '/services?q=nothing-is-called-so'), await page.getByText('No matching services').waitFor())],
   ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor()), { whole: true }],
   ['service-roll-back', async (page) => {
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Roll back to release 2' }).click();
-    await page.getByText('This is taken back:').waitFor();
+    await page.getByText('Changes to revert:').waitFor();
   }],
   ['service-scale', async (page) => {
     // Away from the question that the screen before has asked.
@@ -150,7 +150,7 @@ export const SCREENS = [
     await page.getByText('1 error. It cannot be deployed with errors.').waitFor();
   }],
   ['service-deployments', async (page) => (await open(page, '/deployments'), await rows(page))],
-  ['service-deployment-back', async (page) => (await open(page, '/deployments/4'), await heading(page, 'Deployment 4 of shop'), await page.getByText('Look at the logs').waitFor()), { whole: true }],
+  ['service-deployment-back', async (page) => (await open(page, '/deployments/4'), await heading(page, 'Deployment 4 of shop'), await page.getByText('View logs').waitFor()), { whole: true }],
   ['service-logs', async (page) => {
     await open(page, '/logs?project=shop');
     await page.getByText('following').waitFor();
@@ -159,15 +159,15 @@ export const SCREENS = [
   ['service-logs-search', async (page) => {
     await open(page, '/logs?project=shop&service=web&contains=502');
     await page.getByText('HTTP/1.1" 502').first().waitFor();
-    await page.getByLabel('Times').check();
+    await page.getByLabel('Timestamps').check();
   }],
   ['activity', async (page) => (await open(page, '/activity'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {
     await open(page, '/connect');
-    await page.getByRole('button', { name: 'Make a token' }).click();
+    await page.getByRole('button', { name: 'Create token' }).click();
     await page.getByText(/^export OPAMP_TOKEN=/).waitFor();
   }, { whole: true }],
-  ['no-such-page', async (page) => (await open(page, '/somewhere'), await heading(page, 'There is no such page.'))],
-  ['keys', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.keyboard.press('?'), await page.getByRole('dialog', { name: 'Keys' }).waitFor())],
+  ['no-such-page', async (page) => (await open(page, '/somewhere'), await heading(page, 'Page not found'))],
+  ['keys', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.keyboard.press('?'), await page.getByRole('dialog', { name: 'Keyboard shortcuts' }).waitFor())],
 ];

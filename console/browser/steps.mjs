@@ -25,7 +25,7 @@ export async function open(page, path) {
 
 /** Replaces the text in the editor. */
 export async function write(page, text) {
-  await page.getByRole('textbox', { name: 'Text of the file' }).click();
+  await page.getByRole('textbox', { name: 'File contents' }).click();
   await page.keyboard.press('ControlOrMeta+a');
   await page.keyboard.insertText(text);
 }

@@ -17,7 +17,7 @@ async function selectorOf(page, uid) {
 
 async function save(page, text, revision) {
   await write(page, text);
-  await page.getByText(/The server finds nothing wrong|It can be saved all the same/).waitFor();
+  await page.getByText(/No problems found|Warnings do not block saving/).waitFor();
   await page.getByRole('button', { name: `Save as revision ${revision}` }).click();
   await page.getByText(`Revision ${revision} is the latest`).waitFor();
 }
@@ -37,29 +37,29 @@ export async function story(page, server) {
   await page.getByLabel('Configuration').selectOption(name);
   await page.getByLabel('Priority').fill('100');
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
-  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent has it.` }).waitFor();
+  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent applied.` }).waitFor();
   const assignment = new URL(page.url()).pathname;
   await open(page, `/agents/${uid}`);
-  await page.getByText(`${name} revision 1: runs the configuration that it was given.`).waitFor();
+  await page.getByText(`${name} revision 1: running the assigned configuration.`).waitFor();
   await scan(page, 'an agent in sync');
 
   await open(page, `/configs/${name}/edit`);
-  await page.getByText('Nothing is changed yet.').waitFor();
+  await page.getByText('No changes yet.').waitFor();
   await save(page, BROKEN, 2);
   await page.getByRole('link', { name: 'Roll out revision 2 there' }).click();
   await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
-  await page.getByText(/^Paused by itself.*: 1 agent failed\.$/).waitFor();
+  await page.getByText(/^Paused automatically.*: 1 agent failed\.$/).waitFor();
   await page.getByRole('heading', { name: 'Failures' }).waitFor();
   await scan(page, 'a rollout that failed');
   await open(page, `/agents/${uid}`);
-  await page.getByText('The agent could not apply it.').waitFor();
+  await page.getByText('The agent failed to apply the configuration.').waitFor();
 
   await open(page, assignment);
   await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
   await page.getByRole('button', { name: 'Roll back 1 agent' }).click();
-  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent has it.` }).waitFor();
+  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent applied.` }).waitFor();
   await open(page, `/agents/${uid}`);
-  await page.getByText(`${name} revision 1: runs the configuration that it was given.`).waitFor();
+  await page.getByText(`${name} revision 1: running the assigned configuration.`).waitFor();
 
   await open(page, assignment);
   await page.getByRole('button', { name: 'Delete' }).click();

@@ -4,6 +4,7 @@
   import LazyPage, { type Load } from './components/LazyPage.svelte';
   import KeyHelp from './components/KeyHelp.svelte';
   import Notice from './components/Notice.svelte';
+  import SideNav from './components/SideNav.svelte';
   import { fleet } from './lib/fleet.svelte';
   import { KeyReader, takesText, type KeyAction } from './lib/keys';
   import { followLink, parentOf, routeOf, router, type Route } from './lib/router.svelte';
@@ -14,6 +15,7 @@
   import SignIn from './pages/SignIn.svelte';
 
   let help = $state(false);
+  let menuOpen = $state(false);
   const route = $derived(routeOf(router.path));
   const reader = new KeyReader();
   /** Pages that are loaded when they are asked for, so that the first one is there quickly. */
@@ -60,8 +62,16 @@
   function act(action: KeyAction, target: EventTarget | null): boolean {
     if (action === 'help') return (help = true);
     if (action === 'search') return focusSearch();
-    if (action === 'escape') return escape(target);
+    if (action === 'escape') return closeMenu() || escape(target);
     return action.startsWith('/') ? go(action) : moveInTable(action);
+  }
+
+  /** Returns whether the menu was open. Moves focus to its button, because the focused link is about to be hidden. */
+  function closeMenu(): boolean {
+    if (!menuOpen) return false;
+    menuOpen = false;
+    document.getElementById('menu-button')?.focus();
+    return true;
   }
 
   function focusSearch(): boolean {
@@ -102,20 +112,23 @@
 <svelte:document onclick={followLink} />
 
 {#if session.phase === 'in'}
-  <a class="skip" href="#main">Skip to the content</a>
-  <Header page={route.page} onhelp={() => (help = true)} />
-  <main id="main" tabindex="-1">
-    {#if route.page === 'overview'}<Overview />
-    {:else if lazy[route.page]}
-      {#key JSON.stringify(route)}<LazyPage load={lazy[route.page]!} props={route} />{/key}
-    {:else}<Missing />{/if}
-  </main>
+  <a class="skip" href="#main">Skip to content</a>
+  <div class="shell">
+    <Header {menuOpen} onmenu={() => (menuOpen = !menuOpen)} onhelp={() => (help = true)} />
+    <SideNav page={route.page} open={menuOpen} onnavigate={closeMenu} />
+    <main id="main" tabindex="-1">
+      {#if route.page === 'overview'}<Overview />
+      {:else if lazy[route.page]}
+        {#key JSON.stringify(route)}<LazyPage load={lazy[route.page]!} props={route} />{/key}
+      {:else}<Missing />{/if}
+    </main>
+  </div>
   {#if help}<KeyHelp onclose={() => (help = false)} />{/if}
 {:else if session.phase === 'out'}
   <SignIn />
 {:else if session.phase === 'unreachable'}
   <main>
-    <h1>The server does not answer</h1>
+    <h1>Server unreachable</h1>
     <Notice tone="bad" title="Muster cannot be reached at this address.">
       Is <code>muster server</code> running, and is the network up?
       <button type="button" class="button" onclick={() => session.ask()}>Try again</button>
@@ -124,10 +137,14 @@
 {/if}
 
 <style>
-  main { padding: var(--u4); max-width: 1680px; outline: none; }
+  .shell { display: grid; grid-template: 'header header' auto 'nav main' 1fr / 184px minmax(0, 1fr); min-height: 100dvh; }
+  main { grid-area: main; padding: var(--u4); max-width: 1680px; outline: none; }
   .skip { position: absolute; left: -9999px; }
   .skip:focus { left: var(--u2); top: var(--u2); background: var(--bg); padding: var(--u1) var(--u2); z-index: 1; }
   .button { margin-left: var(--u2); }
+  @media (max-width: 1023px) {
+    .shell { grid-template: 'header' auto 'nav' auto 'main' 1fr / minmax(0, 1fr); }
+  }
   @media (max-width: 640px) {
     main { padding: var(--u3); }
   }

@@ -15,9 +15,9 @@
   </li>
 {/snippet}
 
-<ul aria-label="Can">{#each has as ability (ability.name)}{@render row(ability)}{/each}</ul>
+<ul aria-label="Supported">{#each has as ability (ability.name)}{@render row(ability)}{/each}</ul>
 {#if lacks.length > 0}
-  <ul aria-label="Cannot">{#each lacks as ability (ability.name)}{@render row(ability)}{/each}</ul>
+  <ul aria-label="Not supported">{#each lacks as ability (ability.name)}{@render row(ability)}{/each}</ul>
 {/if}
 
 <style>

@@ -6,10 +6,10 @@ import ActButton from './ActButton.svelte';
 
 test('off with its reason, on without', async () => {
   const onclick = vi.fn();
-  const { getByRole, rerender } = render(ActButton, { why: 'This needs the role operator.', onclick, children: words('Delete') });
+  const { getByRole, rerender } = render(ActButton, { why: 'Requires the operator role.', onclick, children: words('Delete') });
   const button = getByRole('button', { name: 'Delete' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
-  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toBe('This needs the role operator.');
+  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toBe('Requires the operator role.');
   await rerender({ why: null });
   await fireEvent.click(button);
   expect(onclick).toHaveBeenCalledOnce();

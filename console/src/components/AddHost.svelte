@@ -44,40 +44,40 @@
   }
 </script>
 
-{#snippet command(text: string)}<CodeView {text} name="command for the machine" numbers={false} />{/snippet}
+{#snippet command(text: string)}<CodeView {text} name="join command" numbers={false} />{/snippet}
 
 {#if made}
   {#if used}
     <details>
-      <summary>The command has been used and does not work again</summary>
+      <summary>This single-use command has been used</summary>
       {@render command(made.command)}
     </details>
   {:else}
-    <p>Run this on the machine, as root. It works once, and ends <Age time={made.expires_at} full />. It is shown only now.</p>
+    <p>Run this on the machine as root. It is single-use and expires <Age time={made.expires_at} full />. It is shown only once.</p>
     {@render command(made.command)}
     {#if worksHereOnly(made.command)}
-      <Notice tone="warn" title="It works on the server's own machine only.">Other machines cannot reach the address in it. Start the server with <code>--public-url https://NAME-OR-ADDRESS:5050</code>, as machines reach it, and add the host again.</Notice>
+      <Notice tone="warn" title="This command only works on the server's machine.">Other machines cannot reach its address. Start the server with <code>--public-url https://NAME-OR-ADDRESS:5050</code>, using an address they can reach, and add the host again.</Notice>
     {/if}
   {/if}
   <HostSteps token={made.id} onjoined={() => (used = true)} />
   <p><button type="button" class="button" onclick={() => ((made = null), (used = false), (name = ''), (inPlaceOf = ''))}>Add another host</button></p>
 {:else}
-  <p class="muted">A Linux machine with Docker (20.10 or newer) becomes a host by one command. Its agent connects out to this server; nothing on the machine listens for it.</p>
+  <p class="muted">Add a Linux machine with Docker 20.10 or newer by running one command. The host agent connects outbound and needs no inbound port.</p>
   <form class="fields" onsubmit={make}>
     {#if known.length > 0}
-      <label>What it becomes
+      <label>Join as
         <select class="field" bind:value={inPlaceOf}>
           <option value="">a new host</option>
-          {#each known as host (host.id)}<option value={host.name}>in place of {oneLine(host.name, 60)}</option>{/each}
+          {#each known as host (host.id)}<option value={host.name}>replacement for {oneLine(host.name, 60)}</option>{/each}
         </select>
       </label>
     {/if}
-    {#if inPlaceOf === ''}<label>Name <input class="field" bind:value={name} placeholder="as the machine is called" maxlength="63" autocomplete="off" spellcheck="false" autocapitalize="none" /></label>{/if}
-    <label>Works for <select class="field" bind:value={expires}>{#each LIFETIMES as one (one.words)}<option value={one.words}>{one.shown}</option>{/each}</select></label>
-    <ActButton submit look="primary" {busy} why={session.whyNot('operator')}>Make the command</ActButton>
+    {#if inPlaceOf === ''}<label>Name <input class="field" bind:value={name} placeholder="defaults to the hostname" maxlength="63" autocomplete="off" spellcheck="false" autocapitalize="none" /></label>{/if}
+    <label>Expires in <select class="field" bind:value={expires}>{#each LIFETIMES as one (one.words)}<option value={one.words}>{one.shown}</option>{/each}</select></label>
+    <ActButton submit look="primary" {busy} why={session.whyNot('operator')}>Generate join command</ActButton>
   </form>
-  {#if inPlaceOf !== ''}<p class="muted">The machine takes over the name, the labels and all that should run on <bdi>{oneLine(inPlaceOf)}</bdi>; the old machine is refused from then on.</p>{/if}
-  <Fault what="No command was made" {error} />
+  {#if inPlaceOf !== ''}<p class="muted">The machine inherits the name, labels and workloads of <bdi>{oneLine(inPlaceOf)}</bdi>; the old machine can no longer connect.</p>{/if}
+  <Fault what="Could not generate the join command" {error} />
   <p class="muted">or run <code>{visible(addCommand(name.trim(), expires, inPlaceOf))}</code></p>
 {/if}
 

@@ -19,13 +19,13 @@ test('the command is made for the name that was asked for, and shown until the n
   const { getByLabelText, getByText, findByText, getByRole, queryByLabelText } = render(AddHost, { known: [host()], onmade });
   await fireEvent.input(getByLabelText('Name'), { target: { value: 'web-1' } });
   getByText('muster hosts add web-1');
-  await fireEvent.submit(getByRole('button', { name: 'Make the command' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Generate join command' }).closest('form')!);
   await findByText('sh muster-join.sh mst_join_x');
   expect(add).toHaveBeenCalledWith('web-1', 3600, '');
   expect(onmade).toHaveBeenCalledOnce();
-  await findByText('the machine joins');
+  await findByText('machine joined');
   await fireEvent.click(getByRole('button', { name: 'Add another host' }));
-  expect(queryByLabelText('command for the machine')).toBeNull();
+  expect(queryByLabelText('join command')).toBeNull();
 });
 
 test('a command that was used is folded', async () => {
@@ -34,8 +34,8 @@ test('a command that was used is folded', async () => {
   vi.spyOn(hosts, 'get').mockResolvedValue({ value: host(), etag: null, status: 200 });
   vi.spyOn(hosts, 'addToken').mockResolvedValue({ ...joinToken(), token: 'mst_join_x', command: 'sh muster-join.sh mst_join_x' });
   const { findByText, getByText, getByRole, queryByText } = render(AddHost, {});
-  await fireEvent.submit(getByRole('button', { name: 'Make the command' }).closest('form')!);
-  await findByText('The command has been used and does not work again');
+  await fireEvent.submit(getByRole('button', { name: 'Generate join command' }).closest('form')!);
+  await findByText('This single-use command has been used');
   expect(getByText('sh muster-join.sh mst_join_x').closest('details')?.open).toBe(false);
   expect(queryByText(/Run this on the machine/)).toBeNull();
 });
@@ -44,6 +44,6 @@ test('a machine can take the place of a host, and a viewer is told who may', asy
   const { getByText, getByRole, queryByLabelText } = render(AddHost, { known: [host()], replace: 'one' });
   getByText('muster hosts add --replace one');
   expect(queryByLabelText('Name')).toBeNull();
-  expect((getByRole('button', { name: 'Make the command' }) as HTMLButtonElement).disabled).toBe(true);
-  getByText('This needs the role operator; you are signed in as viewer.');
+  expect((getByRole('button', { name: 'Generate join command' }) as HTMLButtonElement).disabled).toBe(true);
+  getByText('Requires the operator role; your role is viewer.');
 });

@@ -28,22 +28,22 @@
   let diff = $state.raw<Diff | null>(null);
   let diffFault = $state(false);
 
-  const DRIFT = [{ id: 'path', head: 'Where it drifted', least: 220 }, { id: 'offered', head: 'Offered', least: 140, fold: 2 }, { id: 'runs', head: 'Runs', least: 120, fold: 1 }];
+  const DRIFT = [{ id: 'path', head: 'Drifted path', least: 220 }, { id: 'offered', head: 'Offered', least: 140, fold: 2 }, { id: 'runs', head: 'Effective', least: 120, fold: 1 }];
   const standing = $derived(agent.config ?? null);
   const called = $derived(oneLine(agent.name ?? agent.instance_uid, 40));
   const word = $derived(configWord(agent));
   const role = $derived(session.whyNot('operator'));
   const extension = $derived(isCollectorExtension(agent));
   const supervisor = $derived(guides(placeOf(fleet.overview, window.location)).find((guide) => guide.id === 'supervisor'));
-  const whyNot = $derived(can(agent, 'AcceptsRemoteConfig') ? null : (standing?.reason ?? 'This agent does not accept a configuration from a server.'));
+  const whyNot = $derived(can(agent, 'AcceptsRemoteConfig') ? null : (standing?.reason ?? 'This agent does not accept remote configuration.'));
   const pinned = $derived(standing?.override ?? false);
   const texts = $derived((agent.effective_config?.files ?? []).filter((file) => file.encoding === 'utf8'));
   const sentence = $derived.by(() => {
     const what = standing?.config && standing.revision ? `${standing.config} revision ${standing.revision}` : null;
-    if (word === 'unmanaged') return 'This server gives it no configuration.';
+    if (word === 'unmanaged') return 'No configuration assigned.';
     // Its reason stands below.
     if (word === 'not configurable') return '';
-    return `${what ?? 'Its configuration'}: ${markOf('config', word).means}.`;
+    return `${what ?? 'Configuration'}: ${markOf('config', word).means}.`;
   });
 
   /** Both sides under one name, where each has a single file: many agents report theirs without one. */
@@ -91,62 +91,62 @@
 
 <div class="config">
   <p><StatusMark kind="config" {word} /> <span>{sentence}</span></p>
-  {#if standing?.reason && word === 'failed'}<Notice tone="bad" title="The agent could not apply it."><bdi>{visible(standing.reason)}</bdi></Notice>
+  {#if standing?.reason && word === 'failed'}<Notice tone="bad" title="The agent failed to apply the configuration."><bdi>{visible(standing.reason)}</bdi></Notice>
   {:else if standing?.reason && whyNot === null && !agent.drift?.length}<p class="muted"><bdi>{visible(standing.reason)}</bdi></p>{/if}
   {#if standing && whyNot === null && (standing.config || standing.assignment)}
     <p class="muted">
-      {#if standing.config}Given by {#if pinned}an override: it is pinned to <a href={configHref(standing.config, standing.revision)}>{standing.config} revision {standing.revision}</a>.
+      {#if standing.config}Source: {#if pinned}an override, pinned to <a href={configHref(standing.config, standing.revision)}>{standing.config} revision {standing.revision}</a>.
       {:else if standing.assignment}<a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>, <a href={configHref(standing.config, standing.revision)}>{standing.config} revision {standing.revision}</a>.{/if}
-      {:else if standing.assignment}It waits for its batch in <a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>.{/if}
+      {:else if standing.assignment}Waiting for its batch in <a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>.{/if}
     </p>
   {/if}
   {#if whyNot}
-    <Notice tone="info" title="It can be seen, not configured.">
+    <Notice tone="info" title="This agent is read-only.">
       <bdi>{visible(whyNot)}</bdi>
       {#if extension && supervisor}
         <details><summary>How to run it under the supervisor</summary>
           {#each supervisor.steps as step (step.name)}<p>{step.says}</p><CodeView text={step.text} name={step.name} numbers={false} />{/each}
-          <p><a href="/connect">A token for it, and more</a></p>
+          <p><a href="/connect">Get a token and setup instructions</a></p>
         </details>
       {/if}
     </Notice>
   {/if}
 
   {#if agent.drift && agent.drift.length > 0}
-    <Table caption="Where it drifted" columns={DRIFT} rows={agent.drift} key={(one) => one.path} cell={drift} />
+    <Table caption="Drifted path" columns={DRIFT} rows={agent.drift} key={(one) => one.path} cell={drift} />
   {/if}
 
   {#if agent.offered && texts.length > 0}
     <details ontoggle={(event) => event.currentTarget.open && void compare()}>
-      <summary>Offered against effective, line by line</summary>
-      {#if diffFault}<p class="muted">They could not be compared now.</p>
-      {:else if diff}<DiffView {diff} none="It runs what it was offered, line by line." />
-        <p class="muted small">Removed lines were offered and do not run; added ones run and were not offered. Secrets are masked on both sides. What an agent adds by itself is no drift.</p>
+      <summary>Diff of offered and effective config</summary>
+      {#if diffFault}<p class="muted">Could not load the diff.</p>
+      {:else if diff}<DiffView {diff} none="The effective config matches the offered config." />
+        <p class="muted small">Removed lines are only in the offered config; added lines are only in the effective config. Secrets are masked in both. Settings that the agent adds do not count as drift.</p>
       {:else}<p class="muted">Comparing</p>{/if}
     </details>
   {/if}
 
   <div class="actions">
-    {#if pinned}<ActButton why={role} onclick={() => (asking = 'unpin')}>Let it go</ActButton>
-    {:else}<ActButton why={role ?? (whyNot ? 'It accepts no configuration; see above.' : null)} onclick={ask}>Pin to a revision</ActButton>{/if}
-    {#if role === null}<ActButton look="plain" why={texts.length > 0 ? null : 'It reports no configuration that could be taken over.'} onclick={() => ((name = ''), (asking = 'import'))}>Take over what it runs</ActButton>{/if}
+    {#if pinned}<ActButton why={role} onclick={() => (asking = 'unpin')}>Unpin</ActButton>
+    {:else}<ActButton why={role ?? (whyNot ? 'Remote configuration is not supported; see above.' : null)} onclick={ask}>Pin to a revision</ActButton>{/if}
+    {#if role === null}<ActButton look="plain" why={texts.length > 0 ? null : 'The agent reports no effective config to import.'} onclick={() => ((name = ''), (asking = 'import'))}>Import effective config</ActButton>{/if}
   </div>
 </div>
 
 {#if asking === 'pin'}
-  <ConfirmDialog title="Pin {called} to a revision" action="Pin {called} to {pin.config} revision {pin.revision}" command="muster agents override {shellQuote(agent.instance_uid)} {shellQuote(pin.config)} --revision {pin.revision}" why={pin.revision ? null : 'There is no configuration yet.'} act={setPin} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Pin {called} to a revision" action="Pin {called} to {pin.config} revision {pin.revision}" command="muster agents override {shellQuote(agent.instance_uid)} {shellQuote(pin.config)} --revision {pin.revision}" why={pin.revision ? null : 'No configurations yet'} act={setPin} onclose={() => (asking = null)}>
     <label>Configuration <select class="field" value={pin.config} onchange={(event) => void choose(event.currentTarget.value)}>{#each names as one (one.name)}<option value={one.name}>{one.name}</option>{/each}</select></label>
     <label>Revision <select class="field" bind:value={pin.revision}>{#each revisions as one (one.number)}<option value={one.number}>{one.number}: {oneLine(one.message, 50)}</option>{/each}</select></label>
-    <p>It is offered this revision at once, and no assignment changes it any more until it is let go.</p>
+    <p>The revision is offered immediately. Assignments do not apply until the agent is unpinned.</p>
   </ConfirmDialog>
 {:else if asking === 'unpin'}
-  <ConfirmDialog title="Let {called} go?" action="Let {called} go" command="muster agents unset {shellQuote(agent.instance_uid)}" act={unpin} onclose={() => (asking = null)}>
-    <p>It is pinned no more and gets, at once, what the assignment with the highest priority that matches it says; without one it runs on with what it has.</p>
+  <ConfirmDialog title="Unpin {called}?" action="Unpin {called}" command="muster agents unset {shellQuote(agent.instance_uid)}" act={unpin} onclose={() => (asking = null)}>
+    <p>The highest-priority matching assignment applies immediately. If none matches, the agent keeps its current configuration.</p>
   </ConfirmDialog>
 {:else if asking === 'import'}
-  <ConfirmDialog title="Take over what {called} runs" action="Make the configuration {name.trim()}" command="muster configs import {shellQuote(name.trim() || 'NAME')} --from-agent {shellQuote(agent.instance_uid)}" why={/^[a-z0-9][a-z0-9._-]{0,62}$/.test(name.trim()) ? null : 'A name is 1 to 63 of a-z, 0-9, ".", "_" and "-".'} act={take} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Import effective config from {called}" action="Create configuration {name.trim()}" command="muster configs import {shellQuote(name.trim() || 'NAME')} --from-agent {shellQuote(agent.instance_uid)}" why={/^[a-z0-9][a-z0-9._-]{0,62}$/.test(name.trim()) ? null : 'Use 1 to 63 characters: a-z, 0-9, ".", "_" and "-".'} act={take} onclose={() => (asking = null)}>
     <label>Name of the new configuration <input class="field" bind:value={name} autocomplete="off" spellcheck="false" autocapitalize="none" /></label>
-    <p>Its first revision is what this agent reports that it runs. No agent is changed. {agent.effective_config?.files.some((file) => file.redacted) ? 'There are secrets in it, and they are taken over as the agent reports them: put references such as ${env:NAME} in their place before you assign it.' : ''}</p>
+    <p>The effective config becomes revision 1. No agents are changed. {agent.effective_config?.files.some((file) => file.redacted) ? 'It contains secrets, which are imported as reported. Replace them with references such as ${env:NAME} before assigning it.' : ''}</p>
   </ConfirmDialog>
 {/if}
 

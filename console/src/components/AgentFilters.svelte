@@ -34,7 +34,7 @@
 <div class="filters" role="search">
   <label class="search">
     <span class="visually-hidden">Search</span>
-    <input class="field" type="search" data-search placeholder="Search name, host, id  ( / )" value={query.q} oninput={search} autocomplete="off" spellcheck="false" />
+    <input class="field" type="search" data-search placeholder="Search name, host, ID ( / )" value={query.q} oninput={search} autocomplete="off" spellcheck="false" />
   </label>
   <div class="selector">
     <SelectorInput
@@ -73,7 +73,7 @@
 {#if selectorError}
   <p class="error" id="{id}-error" role="alert">
     {visible(selectorError.message)}.
-    <span class="muted">It is written as in Kubernetes: <code>key=value</code>, <code>key!=value</code>, <code>key in (a, b)</code>, <code>key</code>, <code>!key</code>, joined by commas.</span>
+    <span class="muted">Use Kubernetes selector syntax: <code>key=value</code>, <code>key!=value</code>, <code>key in (a, b)</code>, <code>key</code>, <code>!key</code>, separated by commas.</span>
   </p>
 {/if}
 

@@ -27,9 +27,9 @@
 </div>
 
 {#if editing}
-  <ConfirmDialog title="Labels of {name}" action="Save the labels of {name}" why={read.fault} command={read.fault ? null : labelCommand(agent.instance_uid, agent.labels ?? {}, read.labels)} act={save} onclose={() => (editing = false)}>
-    <label>One key=value in a line <textarea class="field mono" rows="5" bind:value={text} spellcheck="false"></textarea></label>
-    <p class="muted">Labels count for selectors as attributes do: by them the agent may come under another assignment, and then gets its configuration.</p>
+  <ConfirmDialog title="Labels of {name}" action="Save labels of {name}" why={read.fault} command={read.fault ? null : labelCommand(agent.instance_uid, agent.labels ?? {}, read.labels)} act={save} onclose={() => (editing = false)}>
+    <label>One key=value per line <textarea class="field mono" rows="5" bind:value={text} spellcheck="false"></textarea></label>
+    <p class="muted">Selectors match labels as well as attributes, so this may change which configuration the agent receives.</p>
   </ConfirmDialog>
 {/if}
 

@@ -20,7 +20,7 @@ test('labels are edited as lines, and a bad line keeps them from being saved', a
   await fireEvent.click(getByRole('button', { name: 'Edit labels' }));
   const box = getByLabelText(/One key=value/);
   await fireEvent.input(box, { target: { value: 'env' } });
-  getByText('“env” has no “=”.');
+  getByText('“env” is missing “=”.');
   await fireEvent.input(box, { target: { value: 'env=lab' } });
   await fireEvent.submit(box.closest('form')!);
   await vi.waitFor(() => expect(ondone).toHaveBeenCalled());

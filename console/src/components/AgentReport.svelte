@@ -29,13 +29,13 @@
   const { agent, ondone = () => {} }: Props = $props();
 
   const identity = $derived<Fact[]>([
-    { name: 'Instance id', value: uid },
+    { name: 'Instance ID', value: uid },
     { name: 'Name', value: agent.name },
     { name: 'Namespace', value: agent.namespace },
     { name: 'Version', value: agent.version },
     { name: 'Service instance', value: agent.instance_id, code: true },
     { name: 'Host', value: agent.host },
-    { name: 'System', value: agent.os },
+    { name: 'OS', value: agent.os },
     { name: 'First seen', value: firstSeen },
     { name: 'Enrolled', value: enrolled },
     { name: 'Credential', value: agent.credential ? agent.credential.label || `number ${agent.credential.id}` : null },
@@ -45,7 +45,7 @@
     { name: 'Address', value: agent.peer_address, code: true },
     { name: 'Connected', value: connectedSince },
     { name: 'Last seen', value: lastSeen },
-    { name: 'Message number', value: agent.sequence_num },
+    { name: 'Sequence number', value: agent.sequence_num },
     { name: 'Config hash', value: agent.remote_config_status?.hash ?? null, code: true },
   ]);
   const unknownBits = $derived(hex(agent.unknown_capability_bits));
@@ -59,10 +59,10 @@
   const hasPackages = $derived(agent.package_statuses !== null && agent.package_statuses !== undefined);
 </script>
 
-{#snippet uid()}<span class="mono">{agent.instance_uid}</span> <CopyButton text={agent.instance_uid} what="instance id" />{/snippet}
-{#snippet firstSeen()}<Age time={agent.first_seen} none="not known" />{/snippet}
-{#snippet enrolled()}<Age time={agent.enrolled_at} none="not known" />{/snippet}
-{#snippet connectedSince()}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not now" />{/snippet}
+{#snippet uid()}<span class="mono">{agent.instance_uid}</span> <CopyButton text={agent.instance_uid} what="instance ID" />{/snippet}
+{#snippet firstSeen()}<Age time={agent.first_seen} none="unknown" />{/snippet}
+{#snippet enrolled()}<Age time={agent.enrolled_at} none="unknown" />{/snippet}
+{#snippet connectedSince()}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not connected" />{/snippet}
 {#snippet lastSeen()}<Age time={agent.last_seen} full />{/snippet}
 
 <div class="report">
@@ -75,21 +75,21 @@
 
     <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
 
-    <Section title="What happened"><Timeline uid={agent.instance_uid} /></Section>
+    <Section title="Timeline"><Timeline uid={agent.instance_uid} /></Section>
 
     <Section title="Effective configuration" aside={agent.effective_config ? count(agent.effective_config.files.length, 'file') : null}>
       {#if agent.effective_config}<EffectiveConfig files={agent.effective_config.files} />
-      {:else}<p class="muted">{can(agent, 'ReportsEffectiveConfig') ? 'Not reported yet.' : 'The agent does not report the configuration it runs.'}</p>{/if}
+      {:else}<p class="muted">{can(agent, 'ReportsEffectiveConfig') ? 'Not reported yet.' : 'The agent does not report its effective configuration.'}</p>{/if}
     </Section>
 
     <Section title="Attributes">
       <Attributes caption="Identifying" attributes={agent.description?.identifying ?? []} />
       <div class="gap"></div>
-      <Attributes caption="Describing" attributes={agent.description?.non_identifying ?? []} />
+      <Attributes caption="Non-identifying" attributes={agent.description?.non_identifying ?? []} />
     </Section>
 
     {#if agent.components}
-      <Section title="Components it was built with">
+      <Section title="Available components">
         {#if agent.components.tree}<BuiltWith tree={agent.components.tree} />
         {:else}<p class="muted">Announced by hash only; the list was not sent.</p>{/if}
       </Section>
@@ -105,9 +105,9 @@
       <KeyValues facts={connection} />
       {#if hasSettings}<p class="sub">Connection settings</p><DataTree value={agent.connection_settings_status} />{/if}
     </Section>
-    <Section title="What it can do">
+    <Section title="Capabilities">
       <Abilities abilities={abilities(agent)} />
-      {#if unknownBits}<p class="muted small">It also announces capabilities that this version does not know (bits 0x{unknownBits}).</p>{/if}
+      {#if unknownBits}<p class="muted small">The agent also reports unknown capabilities (bits 0x{unknownBits}).</p>{/if}
       {#if agent.custom_capabilities.length > 0}
         <p class="sub">Custom capabilities</p>
         <ul>{#each agent.custom_capabilities as name (name)}<li class="mono"><bdi>{visible(name)}</bdi></li>{/each}</ul>

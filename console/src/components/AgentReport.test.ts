@@ -7,7 +7,7 @@ import AgentReport from './AgentReport.svelte';
 test('what was not reported says so', () => {
   const { getByText, queryByText } = render(AgentReport, { agent: detail({ description: null, capabilities: [] }) });
   getByText('The agent reports no health.');
-  getByText('The agent does not report the configuration it runs.');
+  getByText('The agent does not report its effective configuration.');
   expect(queryByText('Packages')).toBeNull();
 });
 
@@ -18,8 +18,8 @@ test('s18 masked secrets are noted, and what is not text is not shown as text', 
   ];
   const { getByText, getAllByText } = render(AgentReport, { agent: detail({ effective_config: { files, hash: 'ff' } }) });
   getByText('unnamed file');
-  expect(getAllByText(/secrets in it are masked/)).toHaveLength(1);
-  getByText('Not text: 4 bytes.');
+  expect(getAllByText(/secrets are masked; the agent/)).toHaveLength(1);
+  getByText('Binary file: 4 bytes.');
 });
 
 test('a failed configuration shows the reason, unknown capabilities their bits', () => {
@@ -33,6 +33,6 @@ test('a failed configuration shows the reason, unknown capabilities their bits',
 
 test("the Collector's extension is told how to become configurable", () => {
   const { getByText } = render(AgentReport, { agent: detail({ name: 'otelcol', capabilities: ['ReportsStatus', 'ReportsEffectiveConfig'] }) });
-  getByText('It can be seen, not configured.');
+  getByText('This agent is read-only.');
   getByText('How to run it under the supervisor');
 });

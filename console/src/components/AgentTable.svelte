@@ -45,26 +45,26 @@
 
 {#snippet head(column: Column)}
   {@const by = columnsOf([column.id])[0]?.sort}
-  {#if column.id === 'mark'}<input type="checkbox" checked={all} onchange={(event) => onmark?.(rows.map((row) => row.agent.instance_uid), event.currentTarget.checked)} aria-label="Mark all rows of this page" />
+  {#if column.id === 'mark'}<input type="checkbox" checked={all} onchange={(event) => onmark?.(rows.map((row) => row.agent.instance_uid), event.currentTarget.checked)} aria-label="Select all rows on this page" />
   {:else if by}
     <button type="button" onclick={() => onsort(nextSort(sort, by))}>{column.head}{#if column.order}<span aria-hidden="true" class="sorted">{column.order === 'ascending' ? '↑' : '↓'}</span>{/if}</button>
   {:else}{column.head}{/if}
 {/snippet}
 
 {#snippet cell(id: string, { agent, forgotten }: Row)}
-  {#if id === 'mark'}<input type="checkbox" checked={marked.has(agent.instance_uid)} onchange={(event) => onmark?.([agent.instance_uid], event.currentTarget.checked)} aria-label="Mark {nameOf(agent)}" />
+  {#if id === 'mark'}<input type="checkbox" checked={marked.has(agent.instance_uid)} onchange={(event) => onmark?.([agent.instance_uid], event.currentTarget.checked)} aria-label="Select {nameOf(agent)}" />
   {:else if id === 'state'}{#if forgotten}<span class="forgotten">forgotten</span>{:else}<StatusMark kind="agent" word={agent.state} />{/if}
   {:else if id === 'name'}
     <div class="line"><a href={agentHref(agent.instance_uid)} data-row title={nameOf(agent)}><bdi>{nameOf(agent)}</bdi></a>
     {#if agent.namespace}<span class="muted extra"><bdi>{oneLine(agent.namespace)}</bdi></span>{/if}
     {#if agent.replaced_by}<span class="muted extra">replaced</span>{/if}
-    {#if agent.replaces}<span class="muted extra" title="took the place of {agent.replaces}">replacement</span>{/if}</div>
+    {#if agent.replaces}<span class="muted extra" title="replaces {agent.replaces}">replacement</span>{/if}</div>
   {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} detail={agent.health_status && oneLine(agent.health_status)} />
   {:else if id === 'config'}
     <StatusMark kind="config" word={configWord(agent)} detail={agent.config?.reason && oneLine(agent.config.reason)} />
     {#if revisionText(agent)}<span class="muted small">{revisionText(agent)}</span>{/if}
   {:else if id === 'last_seen'}<Age time={agent.last_seen} />
-  {:else if id === 'connected_since'}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not now" />
+  {:else if id === 'connected_since'}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not connected" />
   {:else if id === 'labels'}
     <span title={oneLine(labelText(agent))}>{#each Object.entries(agent.labels ?? {}) as [key, value] (key)}<span class="label"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}</span>
   {:else}<bdi title={textOf(id, agent)}>{textOf(id, agent) || '–'}</bdi>{/if}

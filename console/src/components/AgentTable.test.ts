@@ -33,6 +33,6 @@ test('columns are those that were chosen, and rows can be marked', async () => {
   const { getByRole, queryByRole } = render(AgentTable, { rows: [row({ labels: { env: 'prod' } })], sort: 'name', columns: ['labels', 'name'], onsort: () => {}, onmark });
   expect(queryByRole('columnheader', { name: 'Host' })).toBeNull();
   expect(getByRole('row', { name: /otelcol/ }).textContent).toContain('env=prod');
-  await fireEvent.click(getByRole('checkbox', { name: 'Mark otelcol' }));
+  await fireEvent.click(getByRole('checkbox', { name: 'Select otelcol' }));
   expect(onmark).toHaveBeenCalledWith(['0195f0a0-7d0c-7cc0-8000-000000000001'], true);
 });

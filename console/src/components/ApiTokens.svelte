@@ -15,7 +15,7 @@
 
   const COLUMNS = [
     { id: 'label', head: 'Label', least: 100 }, { id: 'role', head: 'Role', least: 72 }, { id: 'state', head: 'State', least: 110 },
-    { id: 'made', head: 'Made', least: 150, fold: 2 }, { id: 'used', head: 'Used', least: 80, fold: 1 }, { id: 'does', head: 'Actions', least: 76 },
+    { id: 'made', head: 'Created', least: 150, fold: 2 }, { id: 'used', head: 'Last used', least: 80, fold: 1 }, { id: 'does', head: 'Actions', least: 76 },
   ];
   const list = new Watched(() => access.tokens());
   $effect(() => list.follow());
@@ -49,28 +49,28 @@
 {#snippet cell(id: string, token: ApiToken)}
   {#if id === 'label'}<bdi>{oneLine(token.label)}</bdi>
   {:else if id === 'role'}{token.role}
-  {:else if id === 'state'}{standing(token)}{#if standing(token) === 'valid' && token.expires_at}<span class="muted">, ends <Age time={token.expires_at} /></span>{/if}
+  {:else if id === 'state'}{standing(token)}{#if standing(token) === 'valid' && token.expires_at}<span class="muted">, expires <Age time={token.expires_at} /></span>{/if}
   {:else if id === 'made'}<Age time={token.created_at} /> <span class="muted">by {oneLine(token.created_by)}</span>
   {:else if id === 'used'}<Age time={token.last_used_at} />
   {:else if standing(token) === 'valid'}<button type="button" class="button plain danger" onclick={() => (asking = token)} aria-label="Revoke {oneLine(token.label)}">Revoke</button>{/if}
 {/snippet}
 
 {#if secret}<Secret title={secret.title} text={secret.text} name="token" onclose={() => (secret = null)} />{/if}
-<Fault what="It was not done" {error} />
-<Fault what="The tokens could not be read" error={list.error} />
+<Fault what="Action failed" {error} />
+<Fault what="Could not load API tokens" error={list.error} />
 {#if list.value && list.value.items.length > 0}
   <Table caption="API tokens" columns={COLUMNS} rows={list.value.items} key={(token) => token.id} {cell} />
-{:else if list.value}<p class="muted small">There is none.</p>{/if}
+{:else if list.value}<p class="muted small">None yet</p>{/if}
 <form class="fields" onsubmit={add}>
   <label>Label <input class="field" bind:value={label} maxlength="100" autocomplete="off" /></label>
   <label>Role <select class="field" bind:value={role}>{#each grantable as one (one)}<option>{one}</option>{/each}</select></label>
-  <label>Valid for <select class="field" bind:value={days}><option value="30">30 days</option><option value="90">90 days</option><option value="365">a year</option><option value="">ever</option></select></label>
-  <ActButton submit why={label.trim() === '' ? 'It needs a label.' : null}>Make a token</ActButton>
+  <label>Expires in <select class="field" bind:value={days}><option value="30">30 days</option><option value="90">90 days</option><option value="365">1 year</option><option value="">never</option></select></label>
+  <ActButton submit why={label.trim() === '' ? 'Enter a label.' : null}>Create token</ActButton>
 </form>
-<p class="muted small">{role}: {ROLE_WORDS[role]}. A token never has more than your own role, and stops with you.</p>
+<p class="muted small">{role}: {ROLE_WORDS[role]}. A token cannot exceed your role and stops working when your account does.</p>
 
 {#if asking}
   <ConfirmDialog title="Revoke the token {oneLine(asking.label, 40)}?" action="Revoke 1 token" danger command="muster api-tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
-    <p><strong><bdi>{oneLine(asking.label)}</bdi></strong>: programs that use it are refused from now on. It was last used <Age time={asking.last_used_at} />. This cannot be undone.</p>
+    <p><strong><bdi>{oneLine(asking.label)}</bdi></strong>: clients using this token will be rejected. Last used <Age time={asking.last_used_at} />. This cannot be undone.</p>
   </ConfirmDialog>
 {/if}

@@ -18,7 +18,7 @@ test('no role above the own one can be given, and the text is shown once', async
   const { getByLabelText, getByRole, findByText } = render(ApiTokens);
   expect([...(getByLabelText('Role') as HTMLSelectElement).options].map((one) => one.value)).toEqual(['viewer', 'operator']);
   await fireEvent.input(getByLabelText('Label'), { target: { value: 'ci' } });
-  await fireEvent.submit(getByRole('button', { name: 'Make a token' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Create token' }).closest('form')!);
   await findByText('muster_api_x');
 });
 

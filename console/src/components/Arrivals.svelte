@@ -27,7 +27,7 @@
 
 <div role="status">
   {#if arrived.length === 0}
-    <p class="waiting"><span class="pulse" aria-hidden="true"></span>Waiting for an agent. It shows here by itself.</p>
+    <p class="waiting"><span class="pulse" aria-hidden="true"></span>Waiting for an agent. This list updates automatically.</p>
   {:else}
     <ul aria-label="Just connected">
       {#each arrived as agent (agent.instance_uid)}

@@ -18,7 +18,7 @@
 </script>
 
 <details class="twins">
-  <summary>as a command</summary>
+  <summary>CLI and API</summary>
   {#each twins as twin (twin.name)}
     <div class="twin">
       <span class="muted small">{twin.name}</span>

@@ -36,8 +36,8 @@
   {:else if id === 'revision'}{agent.revision ?? '–'}
   {:else}<StatusMark kind="agent" word={agent.connection} />{/if}
 {/snippet}
-<div class="assigned"><Table caption="Agents of the assignment" columns={COLUMNS} rows={agents} key={(agent) => agent.instance_uid} {cell} has={(id, agent) => (id === 'host' ? Boolean(agent.host) : id !== 'revision' || agent.revision !== null)} none="No agent is in this state." /></div>
-{#if total > agents.length}<p class="muted small">The first {number(agents.length)} of {number(total)}.</p>{/if}
+<div class="assigned"><Table caption="Assigned agents" columns={COLUMNS} rows={agents} key={(agent) => agent.instance_uid} {cell} has={(id, agent) => (id === 'host' ? Boolean(agent.host) : id !== 'revision' || agent.revision !== null)} none="No agents in this state" /></div>
+{#if total > agents.length}<p class="muted small">Showing the first {number(agents.length)} of {number(total)}.</p>{/if}
 
 <style>
   label { display: inline-flex; align-items: center; gap: var(--u2); padding-bottom: var(--u1); color: var(--text-muted); }

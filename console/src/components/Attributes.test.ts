@@ -9,7 +9,7 @@ test('s5 each attribute is shown with the type that it was sent with', () => {
     { key: 'zones', type: 'array', value: ['a', 'b'] },
     { key: 'zones', type: 'string', value: '42' },
   ];
-  const { container } = render(Attributes, { attributes, caption: 'Describing' });
+  const { container } = render(Attributes, { attributes, caption: 'Non-identifying' });
   const cells = [...container.querySelectorAll('tbody tr')].map((row) => [...row.children].map((cell) => cell.textContent));
   expect(cells).toEqual([['process.pid', '42', 'int'], ['zones', '["a","b"]', 'array'], ['zones', '42', 'string']]);
 });

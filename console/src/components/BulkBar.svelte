@@ -35,9 +35,9 @@
   }
 </script>
 
-<div class="bulk" role="region" aria-label="Marked agents">
-  <strong>{chosen.kind === 'all' ? `All ${matching(amount)}` : `${count(amount, 'agent')} marked`}</strong>
-  {#if chosen.kind === 'some' && total > amount}<button type="button" class="button plain" onclick={onall}>Mark all {matching(total)}</button>{/if}
+<div class="bulk" role="region" aria-label="Selected agents">
+  <strong>{chosen.kind === 'all' ? `All ${matching(amount)}` : `${count(amount, 'agent')} selected`}</strong>
+  {#if chosen.kind === 'some' && total > amount}<button type="button" class="button plain" onclick={onall}>Select all {matching(total)}</button>{/if}
   <ActButton why={role} onclick={() => (asking = 'label')}>Label {count(amount, 'agent')}</ActButton>
   {#if role === null}<button type="button" class="button" onclick={assign}>Assign a configuration to {count(amount, 'agent')}</button>{/if}
   <button type="button" class="button plain" onclick={onclear}>Clear</button>

@@ -25,10 +25,10 @@ test('marked agents are given a label to be assigned by; a viewer is told why no
   session.user = { name: 'olga', role: 'operator' };
   const chosen = { kind: 'some' as const, uids: ['a', 'b'] };
   const { getByRole, getByText, unmount } = render(BulkBar, { props: { chosen, total: 38, ...handlers } });
-  getByRole('button', { name: 'Mark all 38 agents that match' });
+  getByRole('button', { name: 'Select all 38 agents that match' });
   await fireEvent.click(getByRole('button', { name: 'Assign a configuration to 2 agents' }));
-  getByText(/Give these 2 agents a label of their own/);
+  getByText(/Add a label to the selected 2 agents/);
   unmount();
   session.user = { name: 'eve', role: 'viewer' };
-  render(BulkBar, { props: { chosen, total: 38, ...handlers } }).getByText(/This needs the role operator/);
+  render(BulkBar, { props: { chosen, total: 38, ...handlers } }).getByText(/Requires the operator role/);
 });

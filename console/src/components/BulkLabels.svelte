@@ -25,8 +25,8 @@
   const why = $derived.by(() => {
     if (read.fault) return read.fault;
     const made = Object.keys(read.labels).length;
-    if (toAssign) return made === 1 ? null : 'Write one label.';
-    return made + removed.length > 0 ? null : 'Write a label to set or to remove.';
+    if (toAssign) return made === 1 ? null : 'Enter exactly one label.';
+    return made + removed.length > 0 ? null : 'Enter a label to set or remove.';
   });
 
   async function go(event: SubmitEvent): Promise<void> {
@@ -37,7 +37,7 @@
       const { matched, changed } = await labelAgents(chosen, read.labels, removed);
       const rest = matched - changed;
       const selector = Object.entries(read.labels).map(([key, value]) => `${key}=${value}`).join(',');
-      ondone(`${count(changed, 'agent')} labelled${rest > 0 ? `, ${count(rest, 'agent')} had it so already` : ''}${matched < amount ? `, ${count(amount - matched, 'agent')} not there any more` : ''}.`, selector);
+      ondone(`${count(changed, 'agent')} labelled${rest > 0 ? `, ${count(rest, 'agent')} unchanged` : ''}${matched < amount ? `, ${count(amount - matched, 'agent')} not found` : ''}.`, selector);
     } catch (cause) {
       error = asApiError(cause);
     }
@@ -47,12 +47,12 @@
 
 <Dialog title={toAssign ? 'Assign to these agents' : 'Label agents'} {onclose}>
   <form onsubmit={go}>
-    {#if toAssign}<p>An assignment goes by a selector, so that it also holds for agents that come later. What was marked or searched for has none. Give these {count(amount, 'agent')} a label of their own; the assignment then goes by it.</p>{/if}
-    <label>{toAssign ? 'Label, key=value' : 'Set, one key=value in a line'} <textarea class="field mono" rows={toAssign ? 1 : 3} bind:value={lines} spellcheck="false" placeholder={toAssign ? 'group=canary' : 'env=prod'}></textarea></label>
-    {#if !toAssign}<label>Remove, by key <input class="field mono" bind:value={drop} autocomplete="off" spellcheck="false" /></label>{/if}
-    <p class="muted">Labels count for selectors as attributes do: agents may come under other assignments by them.</p>
-    <Fault what="They were not labelled" {error} />
-    <ActButton look="primary" submit {busy} {why}>Label {count(amount, 'agent')}{toAssign ? ' and go on' : ''}</ActButton>
+    {#if toAssign}<p>Assignments use a selector so that they also apply to future agents. Add a label to the selected {count(amount, 'agent')} to use as the selector.</p>{/if}
+    <label>{toAssign ? 'Label, key=value' : 'Labels to set, one key=value per line'} <textarea class="field mono" rows={toAssign ? 1 : 3} bind:value={lines} spellcheck="false" placeholder={toAssign ? 'group=canary' : 'env=prod'}></textarea></label>
+    {#if !toAssign}<label>Label keys to remove <input class="field mono" bind:value={drop} autocomplete="off" spellcheck="false" /></label>{/if}
+    <p class="muted">Selectors match labels as well as attributes, so this may change which assignments apply.</p>
+    <Fault what="Could not update labels" {error} />
+    <ActButton look="primary" submit {busy} {why}>Label {count(amount, 'agent')}{toAssign ? ' and continue' : ''}</ActButton>
   </form>
 </Dialog>
 

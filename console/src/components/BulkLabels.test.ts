@@ -12,8 +12,8 @@ test('what came of it is told in numbers', async () => {
   const { getByLabelText, getByRole } = render(BulkLabels, { props: { chosen: { kind: 'some', uids: ['a', 'b', 'c'] }, ondone, onclose: () => {} } });
   const button = getByRole('button', { name: 'Label 3 agents', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
-  await fireEvent.input(getByLabelText(/^Set/), { target: { value: 'env=prod' } });
+  await fireEvent.input(getByLabelText(/^Labels to set/), { target: { value: 'env=prod' } });
   expect(button.disabled).toBe(false);
   await fireEvent.submit(button.closest('form')!);
-  await vi.waitFor(() => expect(ondone).toHaveBeenCalledWith('1 agent labelled, 1 agent had it so already, 1 agent not there any more.', 'env=prod'));
+  await vi.waitFor(() => expect(ondone).toHaveBeenCalledWith('1 agent labelled, 1 agent unchanged, 1 agent not found.', 'env=prod'));
 });

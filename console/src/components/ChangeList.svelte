@@ -9,9 +9,9 @@
 </script>
 
 {#if changes.length === 0}
-  <p class="muted small">No component, pipeline or setting differs. Only comments, order or layout may.</p>
+  <p class="muted small">No changes to components, pipelines or settings. Comments, order or formatting may differ.</p>
 {:else}
-  {#if pipelines > 0}<p class="small warn">{count(pipelines, 'pipeline')} {pipelines === 1 ? 'is' : 'are'} removed: what went through {pipelines === 1 ? 'it' : 'them'} stops.</p>{/if}
+  {#if pipelines > 0}<p class="small warn">{count(pipelines, 'pipeline')} {pipelines === 1 ? 'is' : 'are'} removed: data stops flowing through {pipelines === 1 ? 'it' : 'them'}.</p>{/if}
   <ul>
     {#each changes as one (`${one.area}\n${one.name}`)}
       <li class={one.change}>

@@ -9,12 +9,12 @@ test('a removed pipeline is said to stop what went through it', () => {
     { area: 'exporter', name: 'otlp', change: 'changed' as const, detail: 'endpoint: "a" → "b"' },
   ];
   const { getByText, getAllByRole } = render(ChangeList, { changes });
-  getByText('1 pipeline is removed: what went through it stops.');
+  getByText('1 pipeline is removed: data stops flowing through it.');
   expect(getAllByRole('listitem').map((item) => item.textContent?.replace(/\s+/g, ' ').trim())).toEqual([
     '− pipeline traces removed', '~ exporter otlp changed endpoint: "a" → "b"',
   ]);
 });
 
 test('a difference without meaning is said to be one', () => {
-  render(ChangeList, { changes: [] }).getByText(/No component, pipeline or setting differs/);
+  render(ChangeList, { changes: [] }).getByText(/No changes to components, pipelines or settings/);
 });

@@ -16,7 +16,7 @@
   let editor: Editor | null = null;
 
   $effect(() => {
-    editor = untrack(() => new Editor({ host, label: 'Text of the file', onchange: (changed) => onchange(changed) }, name, text));
+    editor = untrack(() => new Editor({ host, label: 'File contents', onchange: (changed) => onchange(changed) }, name, text));
     return () => editor?.end();
   });
   $effect(() => {
@@ -39,7 +39,7 @@
 </script>
 
 <div class="host" bind:this={host}></div>
-<p class="muted small">Tab indents; Esc, then Tab leaves the editor. Ctrl-F searches in it.</p>
+<p class="muted small">Tab indents; Esc, then Tab leaves the editor. Ctrl-F searches.</p>
 
 <style>
   .host { min-width: 0; }

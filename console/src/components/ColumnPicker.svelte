@@ -17,7 +17,7 @@
       <li><label><input type="checkbox" checked={columns.includes(column.id)} disabled={column.id === 'name'} onchange={(event) => toggle(column.id, event.currentTarget.checked)} /> {column.head}</label></li>
     {/each}
   </ul>
-  <button type="button" class="button" onclick={() => onchange(DEFAULT_COLUMNS)}>As at first</button>
+  <button type="button" class="button" onclick={() => onchange(DEFAULT_COLUMNS)}>Reset to defaults</button>
 </Dialog>
 
 <style>

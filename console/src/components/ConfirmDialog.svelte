@@ -48,9 +48,9 @@
 <Dialog {title} {onclose}>
   <form onsubmit={go}>
     <div class="words">{@render children()}</div>
-    {#if reason}<label>Reason, recorded with it <input class="field" bind:value={said} maxlength="500" autocomplete="off" /></label>{/if}
-    {#if typed}<label><span>Type <strong>{typed}</strong> to go on</span> <input class="field" bind:value={name} autocomplete="off" spellcheck="false" autocapitalize="none" /></label>{/if}
-    <Fault what="It was not done" {error} />
+    {#if reason}<label>Reason for the audit log <input class="field" bind:value={said} maxlength="500" autocomplete="off" /></label>{/if}
+    {#if typed}<label><span>Type <strong>{typed}</strong> to confirm</span> <input class="field" bind:value={name} autocomplete="off" spellcheck="false" autocapitalize="none" /></label>{/if}
+    <Fault what="Action failed" {error} />
     {#if why}<p class="muted">{why}</p>{/if}
     {#if command}<p class="twin"><span class="muted">or run</span> <code>{visible(command)}</code> <CopyButton text={command} what="command" /></p>{/if}
     <div class="buttons">

@@ -19,10 +19,10 @@
   Agents connect to <code>{place.endpoint}</code> <CopyButton text={place.endpoint} what="agent address" />
 </p>
 {#if fingerprint}
-  <p class="place muted small">The key of its certificate authority has the SHA-256 fingerprint <code>{fingerprint}</code>.</p>
+  <p class="place muted small">CA public key fingerprint (SHA-256): <code>{fingerprint}</code>.</p>
 {/if}
 
-<Tabs tabs={all} label="Kind of agent" {panel} />
+<Tabs tabs={all} label="Agent type" {panel} />
 </div>
 
 {#snippet panel(id: string)}

@@ -10,7 +10,7 @@
   let timer: ReturnType<typeof setTimeout> | undefined;
 
   async function copy(): Promise<void> {
-    said = (await written(text)) ? 'Copied' : 'Not copied';
+    said = (await written(text)) ? 'Copied' : 'Copy failed';
     clearTimeout(timer);
     timer = setTimeout(() => (said = 'Copy'), 2000);
   }

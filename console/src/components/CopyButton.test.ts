@@ -17,6 +17,6 @@ test('without a clipboard it says that nothing was copied', async () => {
   vi.stubGlobal('navigator', {});
   const { getByRole, findByText } = render(CopyButton, { text: 'x', what: 'id' });
   await fireEvent.click(getByRole('button'));
-  await findByText('Not copied');
+  await findByText('Copy failed');
   vi.unstubAllGlobals();
 });

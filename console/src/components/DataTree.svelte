@@ -19,7 +19,7 @@
 
   function text(item: unknown): string {
     if (item === null || item === undefined || item === '') return '–';
-    if (typeof item === 'object') return Array.isArray(item) ? 'empty list' : 'nothing more';
+    if (typeof item === 'object') return Array.isArray(item) ? 'empty list' : 'empty';
     return visible(String(item));
   }
 </script>

@@ -13,19 +13,19 @@
 
 <table class="list">
   <caption class="visually-hidden">Services of the deployment</caption>
-  <thead><tr><th scope="col">Service</th><th scope="col">State</th><th scope="col">Release</th><th scope="col" title="replicas of the new release that work">Ready</th></tr></thead>
+  <thead><tr><th scope="col">Service</th><th scope="col">State</th><th scope="col">Release</th><th scope="col" title="ready replicas of the new release">Ready</th></tr></thead>
   <tbody>
     {#each deployment.services as one (one.name)}
       <tr>
         <td><a href={serviceHref(deployment.project, one.name)} data-row>{one.name}</a></td>
         <td>
           <StatusMark kind="deployed" word={one.state} />
-          {#if one.waits_for}<span class="more small muted">waits for <bdi>{visible(one.waits_for)}</bdi></span>{/if}
+          {#if one.waits_for}<span class="more small muted">waiting for <bdi>{visible(one.waits_for)}</bdi></span>{/if}
           {#if one.reason}<span class="more small why"><bdi>{visible(one.reason)}</bdi></span>{/if}
         </td>
         <td>{stepWords(one)}</td>
         <td>
-          {#if one.to === null}<span class="muted">none is wanted</span>
+          {#if one.to === null}<span class="muted">scaled to zero</span>
           {:else if isOver(deployment) && deployment.state !== 'done'}<span class="muted">–</span>
           {:else}
             {number(one.ready)} of {number(one.wanted)}

@@ -6,7 +6,7 @@ import DeployedTable from './DeployedTable.svelte';
 
 test('under way: releases, ready of wanted, what it waits for', () => {
   const { container } = render(DeployedTable, { deployment: deployment() });
-  expect(container.textContent).toMatch(/waits for\s*replica 2 to be ready/);
+  expect(container.textContent).toMatch(/waiting for\s*replica 2 to be ready/);
   expect(container.textContent).toContain('release 2 → 3');
   expect(container.textContent).toContain('1 of 2');
   expect(container.querySelector('rect.waiting')?.getAttribute('width')).toBe('50');

@@ -11,7 +11,7 @@
   const { deployments, small = false }: { deployments: Deployment[]; small?: boolean } = $props();
   const COLUMNS = [
     { id: 'no', head: 'Number', least: 60 }, { id: 'state', head: 'State', least: 110 }, { id: 'project', head: 'Project', least: 90 }, { id: 'services', head: 'Services', least: 140, fold: 2 },
-    { id: 'started', head: 'Started', least: 140, fold: 1, label: '' }, { id: 'why', head: 'Why', least: 180, fold: 3 },
+    { id: 'started', head: 'Started', least: 140, fold: 1, label: '' }, { id: 'why', head: 'Message', least: 180, fold: 3 },
   ];
   const columns = $derived(small ? COLUMNS.filter((column) => ['no', 'state', 'started'].includes(column.id)) : COLUMNS);
   const namesOf = (one: Deployment): string => one.services.map((service) => oneLine(service.name, 60)).join(', ');
@@ -26,7 +26,7 @@
   {:else}<bdi>{visible(one.message)}</bdi>{/if}
 {/snippet}
 
-<Table caption="Deployments" {columns} rows={deployments} key={(one) => one.id} {cell} has={(id, one) => id !== 'why' || one.message !== ''} none="There is none." />
+<Table caption="Deployments" {columns} rows={deployments} key={(one) => one.id} {cell} has={(id, one) => id !== 'why' || one.message !== ''} none="None yet" />
 
 <style>
   /* An age and its author stay whole; they part only where both have no room. */

@@ -6,7 +6,7 @@ import KeyHelp from './KeyHelp.svelte';
 test('the help lists the keys and closes', async () => {
   const onclose = vi.fn();
   const { getByText, getByRole } = render(KeyHelp, { onclose });
-  getByText('go to the agents');
+  getByText('go to agents');
   await fireEvent.click(getByRole('button', { name: 'Close', hidden: true }));
   expect(onclose).toHaveBeenCalled();
 });

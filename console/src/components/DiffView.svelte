@@ -11,7 +11,7 @@
     /** What the difference is of, where a page shows several. */
     label?: string;
   }
-  const { diff, none = 'The files are equal.', label = 'Difference of' }: Props = $props();
+  const { diff, none = 'The files are identical.', label = 'Diff of' }: Props = $props();
   const SIGN = { same: ' ', added: '+', removed: '−' };
   const MEANS = { same: '', added: 'added', removed: 'removed' };
 </script>
@@ -30,7 +30,7 @@
 {#each diff.files as file (file.name)}
   {@const { added, removed } = tally(file.lines)}
   <section>
-    <h3 class="mono"><bdi>{visible(fileLabel(file.name))}</bdi> <span class="muted">{file.change} <span class="tally" aria-hidden="true"><span class="more">+{number(added)}</span> <span class="less">−{number(removed)}</span></span><span class="visually-hidden">: {count(added, 'line')} more, {count(removed, 'line')} less</span></span></h3>
+    <h3 class="mono"><bdi>{visible(fileLabel(file.name))}</bdi> <span class="muted">{file.change} <span class="tally" aria-hidden="true"><span class="more">+{number(added)}</span> <span class="less">−{number(removed)}</span></span><span class="visually-hidden">: {count(added, 'line')} added, {count(removed, 'line')} removed</span></span></h3>
     <!-- A region that scrolls must be reachable by keyboard. -->
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
     <div class="lines" role="region" aria-label="{label} {fileLabel(file.name)}" tabindex="0">

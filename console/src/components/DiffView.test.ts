@@ -13,12 +13,12 @@ test('lines carry their sign, their numbers and visible text', () => {
   expect([...container.querySelectorAll('tbody tr')].map((row) => row.textContent?.replace(/\s+/g, ' '))).toEqual([
     expect.stringMatching(/1.*−removed ?a: 1/), expect.stringMatching(/1 ?\+added ?a: \\u202e2/),
   ]);
-  getByText(/1 line more, 1 line less/);
+  getByText(/1 line added, 1 line removed/);
   getByText('+1');
   getByText('−1');
 });
 
 test('nothing is said to differ when nothing does', () => {
   const { getByText } = render(DiffView, { diff: { files: [], changes: [] } });
-  getByText('The files are equal.');
+  getByText('The files are identical.');
 });

@@ -14,10 +14,10 @@
 {#each files as file (file.name)}
   <div class="file">
     <h3 class="mono"><bdi>{nameOf(file)}</bdi></h3>
-    <span class="muted small">{visible(file.content_type || 'no type given')}</span>
-    {#if file.redacted}<span class="small masked">secrets in it are masked; the agent has the real values</span>{/if}
+    <span class="muted small">{visible(file.content_type || 'no content type')}</span>
+    {#if file.redacted}<span class="small masked">secrets are masked; the agent has the real values</span>{/if}
     {#if file.encoding === 'base64'}
-      <p class="muted">Not text: {count(bytes(file), 'byte')}.</p>
+      <p class="muted">Binary file: {count(bytes(file), 'byte')}.</p>
     {:else if file.body === ''}
       <p class="muted">The file is empty.</p>
     {:else}
@@ -25,7 +25,7 @@
     {/if}
   </div>
 {:else}
-  <p class="muted">The agent reports that it runs without a configuration file.</p>
+  <p class="muted">The agent reports no configuration files.</p>
 {/each}
 
 <style>

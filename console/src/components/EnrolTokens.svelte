@@ -13,7 +13,7 @@
 
   const COLUMNS = [
     { id: 'label', head: 'Label', least: 110 }, { id: 'state', head: 'State', least: 150 }, { id: 'agents', head: 'Agents', least: 60, fold: 1, number: true },
-    { id: 'made', head: 'Made', least: 88, fold: 3 }, { id: 'last', head: 'Enrolled last', least: 96, fold: 2 }, { id: 'does', head: 'Actions', least: 76 },
+    { id: 'made', head: 'Created', least: 88, fold: 3 }, { id: 'last', head: 'Last enrolment', least: 96, fold: 2 }, { id: 'does', head: 'Actions', least: 76 },
   ];
   const list = new Watched(() => access.enrolTokens());
   $effect(() => list.follow('agents'));
@@ -25,30 +25,30 @@
     if (asking) await access.revokeEnrolToken(asking.id).finally(() => list.soon());
   }
   const isOver = (token: EnrolToken): boolean => token.expires_at !== null && Date.parse(token.expires_at) < clock.now;
-  const standing = (token: EnrolToken): string => (token.revoked_at ? 'revoked' : isOver(token) ? 'closed for new agents' : 'enrols new agents');
+  const standing = (token: EnrolToken): string => (token.revoked_at ? 'revoked' : isOver(token) ? 'closed to new agents' : 'enrols new agents');
 </script>
 
 {#snippet cell(id: string, token: EnrolToken)}
   {#if id === 'label'}<bdi>{oneLine(token.label)}</bdi>
-  {:else if id === 'state'}{standing(token)}{#if !token.revoked_at && token.expires_at && !isOver(token)}<span class="muted">, ends <Age time={token.expires_at} /></span>{/if}
+  {:else if id === 'state'}{standing(token)}{#if !token.revoked_at && token.expires_at && !isOver(token)}<span class="muted">, expires <Age time={token.expires_at} /></span>{/if}
   {:else if id === 'agents'}{number(token.agents)}
   {:else if id === 'made'}<Age time={token.created_at} />
   {:else if id === 'last'}<Age time={token.last_used_at} none="never" />
   {:else if mayRevoke && !token.revoked_at}<button type="button" class="button plain danger" onclick={() => (asking = token)} aria-label="Revoke the enrolment token {oneLine(token.label)}">Revoke</button>{/if}
 {/snippet}
 
-<Fault what="The enrolment tokens could not be read" error={list.error} />
+<Fault what="Could not load enrolment tokens" error={list.error} />
 {#if list.value && list.value.items.length > 0}
   <Table caption="Enrolment tokens" columns={COLUMNS} rows={list.value.items} key={(token) => token.id} {cell} {has} />
-{:else if list.value}<p class="muted small">There is none, so no new agent can enrol.</p>{/if}
-<p class="small make"><a href="/connect">Make one and connect an agent with it</a></p>
+{:else if list.value}<p class="muted small">No enrolment tokens. New agents need one to enrol.</p>{/if}
+<p class="small make"><a href="/connect">Create a token and connect an agent</a></p>
 
 {#if asking}
   <ConfirmDialog title="Revoke the enrolment token {oneLine(asking.label, 40)}?" action="Revoke 1 token and disconnect {count(asking.agents, 'agent')}" danger typed={asking.agents > 0 ? asking.label : null} command="muster tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
     <p>
       <strong><bdi>{oneLine(asking.label)}</bdi></strong>: {asking.agents > 0
-        ? `the ${count(asking.agents, 'agent')} that enrolled with it ${asking.agents === 1 ? 'is' : 'are'} disconnected at once and refused until given another token.`
-        : 'no agent is bound to it. Whoever has it can enrol no agent any more.'} This cannot be undone.
+        ? `the ${count(asking.agents, 'agent')} that enrolled with it ${asking.agents === 1 ? 'is' : 'are'} disconnected immediately and cannot reconnect without a new token.`
+        : 'no agents use this token. It will no longer enrol agents.'} This cannot be undone.
     </p>
   </ConfirmDialog>
 {/if}

@@ -16,7 +16,7 @@ test('a token says whether it still enrols, and how many agents have it', async 
   vi.spyOn(access, 'enrolTokens').mockResolvedValue({ items: [token, old, { ...token, id: '2', label: 'gone', revoked_at: '2026-11-30T04:00:00.000Z' }] });
   const { findByText, getByText, queryByRole } = render(EnrolTokens);
   await findByText('enrols new agents');
-  getByText('closed for new agents');
+  getByText('closed to new agents');
   getByText('revoked');
   getByText('7');
   expect(queryByRole('button', { name: /^Revoke/ })).toBeNull();

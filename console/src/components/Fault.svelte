@@ -12,12 +12,12 @@
     children?: Snippet;
   }
   const { what, error, children }: Props = $props();
-  const reason = $derived(error?.status === 412 ? 'somebody else changed it meanwhile' : error?.status === 0 ? 'the server does not answer' : (error?.title ?? ''));
+  const reason = $derived(error?.status === 412 ? 'modified by another user' : error?.status === 0 ? 'server unreachable' : (error?.title ?? ''));
 </script>
 
 {#if error}
   <Notice tone="bad" title="{what}: {reason}" raw={error.status === 412 ? null : error.message}>
-    {#if error.status === 412}What you see has been read anew; look at it and try again.{/if}
+    {#if error.status === 412}The latest version has been loaded. Review it and try again.{/if}
     {#if children}{@render children()}{/if}
   </Notice>
 {/if}

@@ -8,5 +8,5 @@ test('what somebody else changed is told as that', async () => {
   const { container, rerender, getByText } = render(Fault, { what: 'It was not paused', error: null });
   expect(container.textContent?.trim()).toBe('');
   await rerender({ error: new ApiError(412, 'changed-meanwhile', 'x') });
-  getByText('It was not paused: somebody else changed it meanwhile');
+  getByText('It was not paused: modified by another user');
 });

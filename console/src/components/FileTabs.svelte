@@ -50,7 +50,7 @@
 <div class="name">
   <label for="{id}-name">File name</label>
   <input class="field mono" id="{id}-name" value={files[open]?.name ?? ''} oninput={rename} placeholder="unnamed" autocomplete="off" spellcheck="false" autocapitalize="none" aria-invalid={fault ? 'true' : undefined} aria-describedby={fault ? `${id}-fault` : undefined} />
-  {#if files.length > 1}<button type="button" class="button plain" onclick={remove}>{removing ? 'Really remove it, with its text' : 'Remove this file'}</button>{/if}
+  {#if files.length > 1}<button type="button" class="button plain" onclick={remove}>{removing ? 'Confirm file removal' : 'Remove this file'}</button>{/if}
   {#if fault}<span class="fault" id="{id}-fault">{fault}</span>{/if}
 </div>
 

@@ -16,7 +16,7 @@ test('a file with text is removed only when asked twice', async () => {
   const { getByRole } = render(FileTabs, { props: { files, open: 1, problems: [], onopen: () => {}, onchange } });
   await fireEvent.click(getByRole('button', { name: 'Remove this file' }));
   expect(onchange).not.toHaveBeenCalled();
-  await fireEvent.click(getByRole('button', { name: /Really remove/ }));
+  await fireEvent.click(getByRole('button', { name: /Confirm file removal/ }));
   expect(onchange).toHaveBeenCalledWith([files[0]]);
 });
 

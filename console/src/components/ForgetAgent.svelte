@@ -25,7 +25,7 @@
       fleet.refresh();
       router.go('/agents');
     } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'fault in the console', String(cause));
+      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
     }
   }
 </script>
@@ -33,16 +33,16 @@
 <div class="forget">
   <button type="button" class="button" disabled={!gone} aria-describedby="{id}-why" onclick={() => ((asking = true), (typed = ''))}>Forget this agent</button>
   <span class="muted small" id="{id}-why">
-    {gone ? 'Removes it and what it reported from the inventory. If it connects again, it is a new agent.' : 'Only a disconnected agent can be forgotten; this one would come right back.'}
+    {gone ? 'Removes the agent and its data from the inventory. If it reconnects, it appears as a new agent.' : 'Only disconnected agents can be forgotten.'}
   </span>
 </div>
 
 {#if asking}
   <Dialog title="Forget {name}?" onclose={() => (asking = false)}>
     <form onsubmit={forget}>
-      <p>What it reported is deleted. This cannot be undone. Type <strong><bdi>{name}</bdi></strong> to go on.</p>
-      {#if error}<Notice tone="bad" title="It was not forgotten: {error.title}" raw={error.message} />{/if}
-      <input class="field" aria-label="Name of the agent" bind:value={typed} autocomplete="off" spellcheck="false" />
+      <p>This deletes the agent's data and cannot be undone. Type <strong><bdi>{name}</bdi></strong> to confirm.</p>
+      {#if error}<Notice tone="bad" title="Could not forget the agent: {error.title}" raw={error.message} />{/if}
+      <input class="field" aria-label="Agent name" bind:value={typed} autocomplete="off" spellcheck="false" />
       <button type="submit" class="button danger" disabled={typed.trim() !== name}>Forget {name}</button>
     </form>
   </Dialog>

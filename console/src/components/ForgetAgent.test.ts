@@ -8,7 +8,7 @@ test('an agent that is here cannot be forgotten, and it is said why', () => {
   const { getByRole } = render(ForgetAgent, { agent: detail() });
   const button = getByRole('button', { name: 'Forget this agent' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
-  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('Only a disconnected agent');
+  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('Only disconnected agents');
 });
 
 test('the name must be typed', async () => {
@@ -16,6 +16,6 @@ test('the name must be typed', async () => {
   await fireEvent.click(getByRole('button', { name: 'Forget this agent' }));
   const button = getByRole('button', { name: 'Forget otelcol', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
-  await fireEvent.input(getByLabelText('Name of the agent'), { target: { value: 'otelcol' } });
+  await fireEvent.input(getByLabelText('Agent name'), { target: { value: 'otelcol' } });
   expect(button.disabled).toBe(false);
 });

@@ -1,16 +1,15 @@
-// The bar: which page is open, and a lost stream said in words.
+// The bar: the menu state, and a lost stream said in words.
 import { render } from '@testing-library/svelte';
 import { flushSync } from 'svelte';
 import { expect, test } from 'vitest';
 import { live } from '../lib/live.svelte';
 import Header from './Header.svelte';
 
-test('the open page is marked and a lost stream is said', () => {
-  const { getByRole, getByText } = render(Header, { page: 'revision', onhelp: () => {} });
-  expect(getByRole('link', { name: 'Configurations' }).getAttribute('aria-current')).toBe('page');
-  expect(getByRole('link', { name: 'Agents' }).getAttribute('aria-current')).toBeNull();
+test('shows the menu state and a lost event stream', () => {
+  const { getByRole, getByText } = render(Header, { menuOpen: true, onmenu: () => {}, onhelp: () => {} });
+  expect(getByRole('button', { name: 'Menu' }).getAttribute('aria-expanded')).toBe('true');
   live.status = 'lost';
   flushSync();
-  getByText(/not live, trying again/);
+  getByText(/not live, reconnecting/);
   live.status = 'connecting';
 });

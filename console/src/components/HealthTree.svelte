@@ -29,7 +29,7 @@
   <StatusMark kind="health" word={healthWord(health.healthy)} />
   <bdi class="name">{visible(name)}</bdi>
   {#if health.status}<span class="muted">{visible(health.status)}</span>{/if}
-  {#if health.status_time && (depth === 0 || !health.healthy)}<span class="muted small">said <Age time={health.status_time} /></span>{/if}
+  {#if health.status_time && (depth === 0 || !health.healthy)}<span class="muted small">reported <Age time={health.status_time} /></span>{/if}
   {#if attributes.length > 0}<span class="muted small"><bdi>{visible(attributes.join(', '))}</bdi></span>{/if}
   {#if health.last_error}<span class="error">{visible(health.last_error)}</span>{/if}
 {/snippet}

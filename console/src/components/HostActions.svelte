@@ -22,9 +22,9 @@
   const why = $derived(session.whyNot('operator'));
   const called = $derived(oneLine(host.name, 40));
   const cordoned = $derived(host.mode === 'cordoned');
-  const staying = $derived(host.replicas === 0 ? 'No replica is there.' : host.replicas === 1 ? 'The replica there runs on until it is deployed elsewhere.' : `The ${count(host.replicas, 'replica')} there run on until they are deployed elsewhere.`);
+  const staying = $derived(host.replicas === 0 ? 'The host has no replicas.' : host.replicas === 1 ? 'Its replica keeps running until it is deployed elsewhere.' : `Its ${count(host.replicas, 'replica')} keep running until they are deployed elsewhere.`);
   const mode = $derived<HostChange>({ mode: cordoned ? 'normal' : 'cordoned' });
-  const badName = $derived(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/.test(name) && name.length <= 63 ? null : 'Small letters, digits, “-” and “.” inside, at most 63.');
+  const badName = $derived(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/.test(name) && name.length <= 63 ? null : 'Use up to 63 lowercase letters and digits, with “-” or “.” between them.');
 
   async function change(what: HostChange): Promise<void> {
     const { value } = await hosts.change(host.id, what, etag).finally(ondone);
@@ -44,30 +44,30 @@
   <ActButton {why} onclick={() => (asking = 'mode')}>{cordoned ? 'Uncordon' : 'Cordon'}</ActButton>
   {#if !why}
     <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
-    {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Let it remove what is unknown</ActButton>{/if}
-    {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Put another machine in its place</a>{/if}
+    {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
+    {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace this host</a>{/if}
     <ActButton look="danger" why={whyNotRemove(host)} onclick={() => (asking = 'remove')}>Remove this host</ActButton>
   {/if}
 </div>
 
 {#if asking === 'mode'}
   <ConfirmDialog title="{cordoned ? 'Uncordon' : 'Cordon'} {called}?" action="{cordoned ? 'Uncordon' : 'Cordon'} {called}" command={setCommand(host, mode)} act={() => change(mode)} onclose={() => (asking = null)}>
-    {#if cordoned}<p>The next deployments may place replicas on it again. Nothing moves by itself.</p>
-    {:else}<p>Nothing new is placed on it. {staying}</p>{/if}
+    {#if cordoned}<p>Future deployments can schedule replicas on this host. Existing replicas are not moved.</p>
+    {:else}<p>No new replicas will be scheduled on this host. {staying}</p>{/if}
   </ConfirmDialog>
 {:else if asking === 'name'}
-  <ConfirmDialog title="Another name for {called}" action="Rename {called}" why={name === host.name ? 'This is its name.' : badName} command={setCommand(host, { name })} act={() => change({ name })} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Rename host {called}" action="Rename {called}" why={name === host.name ? 'Enter a different name.' : badName} command={setCommand(host, { name })} act={() => change({ name })} onclose={() => (asking = null)}>
     <label>Name <input class="field" bind:value={name} autocomplete="off" spellcheck="false" autocapitalize="none" /></label>
-    <p class="muted">The host stays the same, with all that runs there. Compose files that place services by its old name place them nowhere.</p>
+    <p class="muted">Running workloads are not affected. Placement rules that use the old name will no longer match.</p>
   </ConfirmDialog>
 {:else if asking === 'adopting'}
-  <ConfirmDialog title="Let {called} remove what is unknown?" action="Let {called} remove containers" danger typed={host.name} command={setCommand(host, { adopting: false })} act={() => change({ adopting: false })} onclose={() => (asking = null)}>
-    <p>The server was restored from a back-up and may know less than the host does. From now on <strong><bdi>{oneLine(host.name)}</bdi></strong> removes every container of ours that this server does not know. Their volumes stay. This cannot be undone.</p>
+  <ConfirmDialog title="Remove unknown containers from {called}?" action="Remove containers from {called}" danger typed={host.name} command={setCommand(host, { adopting: false })} act={() => change({ adopting: false })} onclose={() => (asking = null)}>
+    <p>The server was restored from a backup and may be missing recent deployments. If you continue, <strong><bdi>{oneLine(host.name)}</bdi></strong> removes every Muster container unknown to this server. Volumes are kept. This cannot be undone.</p>
     {#each host.problems.filter((problem) => problem.includes('--adopting=false')) as problem, at (at)}<p class="muted"><bdi>{oneLine(problem)}</bdi></p>{/each}
   </ConfirmDialog>
 {:else if asking === 'remove'}
   <ConfirmDialog title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}" act={remove} onclose={() => (asking = null)}>
-    <p><strong><bdi>{oneLine(host.name)}</bdi></strong> ({host.state}): its token is worth nothing any more, and containers that are there are left alone. On the machine, <code>muster agent leave</code> removes what Muster put there. This cannot be undone.</p>
+    <p><strong><bdi>{oneLine(host.name)}</bdi></strong> ({host.state}): its token is revoked and its containers are left in place. On the machine, <code>muster agent leave</code> removes what Muster installed. This cannot be undone.</p>
   </ConfirmDialog>
 {/if}
 

@@ -18,7 +18,7 @@ test('a host is cordoned after its plan was shown', async () => {
   const change = vi.spyOn(hosts, 'change').mockResolvedValue({ value: host(), etag: null, status: 200 });
   const { getByRole, getByText } = show();
   await fireEvent.click(getByRole('button', { name: 'Cordon' }));
-  getByText('Nothing new is placed on it. The 2 replicas there run on until they are deployed elsewhere.');
+  getByText('No new replicas will be scheduled on this host. Its 2 replicas keep running until they are deployed elsewhere.');
   getByText('muster hosts set one --cordon');
   await fireEvent.submit(getByRole('button', { name: 'Cordon one', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(change).toHaveBeenCalledWith('hst_1', { mode: 'cordoned' }, '"7"'));
@@ -28,7 +28,7 @@ test('a host on which something runs cannot be removed, and it is said why', () 
   session.user = { name: 'olga', role: 'operator' };
   const button = show().getByRole('button', { name: 'Remove this host' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
-  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('2 replicas are meant to run here');
+  expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('2 replicas are scheduled here');
 });
 
 test('removing asks for the name', async () => {
@@ -36,7 +36,7 @@ test('removing asks for the name', async () => {
   const remove = vi.spyOn(hosts, 'remove').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText } = show({ replicas: 0, ready: 0, state: 'offline' });
-  expect(getByRole('link', { name: 'Put another machine in its place' }).getAttribute('href')).toBe('/hosts/add?replace=one');
+  expect(getByRole('link', { name: 'Replace this host' }).getAttribute('href')).toBe('/hosts/add?replace=one');
   await fireEvent.click(getByRole('button', { name: 'Remove this host' }));
   const button = getByRole('button', { name: 'Remove one', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
@@ -49,12 +49,12 @@ test('removing asks for the name', async () => {
 test('a host that adopts may be let to remove, and only after its name', async () => {
   session.user = { name: 'olga', role: 'operator' };
   const { getByRole } = show({ adopting: true });
-  await fireEvent.click(getByRole('button', { name: 'Let it remove what is unknown' }));
-  expect((getByRole('button', { name: 'Let one remove containers', hidden: true }) as HTMLButtonElement).disabled).toBe(true);
+  await fireEvent.click(getByRole('button', { name: 'Remove unknown containers' }));
+  expect((getByRole('button', { name: 'Remove containers from one', hidden: true }) as HTMLButtonElement).disabled).toBe(true);
 });
 
 test('who may not act is told who may, once', () => {
   const { getAllByText, queryByRole } = show();
-  expect(getAllByText(/This needs the role operator/)).toHaveLength(1);
+  expect(getAllByText(/Requires the operator role/)).toHaveLength(1);
   expect(queryByRole('button', { name: 'Remove this host' })).toBeNull();
 });

@@ -39,12 +39,12 @@
   {:else}<StatusMark kind="config" word={configWord(agent)} detail={agent.config.reason && oneLine(agent.config.reason)} />{/if}
 {/snippet}
 
-<Fault what="The agents could not be read" error={list.error} />
+<Fault what="Could not load agents" error={list.error} />
 {#if list.value && list.value.items.length > 0}
   <Table caption="Agents on this machine" columns={COLUMNS} rows={list.value.items} key={(agent) => agent.instance_uid} {cell} />
-  <p class="small"><a href="/agents?selector={encodeURIComponent(selector)}">{list.value.total > list.value.items.length ? `All ${number(list.value.total)} in the list of agents` : 'In the list of agents'}</a></p>
+  <p class="small"><a href="/agents?selector={encodeURIComponent(selector)}">{list.value.total > list.value.items.length ? `View all ${number(list.value.total)} in the agent list` : 'View in the agent list'}</a></p>
 {:else if list.value}
-  <p class="muted">None: an agent that says <code>host.id={oneLine(host.machine_id, 80)}</code> shows here by itself. <a href="/connect">How to connect one</a></p>
+  <p class="muted">No agents. Any agent that reports <code>host.id={oneLine(host.machine_id, 80)}</code> appears here automatically. <a href="/connect">Connect an agent</a></p>
 {/if}
 
 <style>

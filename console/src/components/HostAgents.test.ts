@@ -12,7 +12,7 @@ test('agents are asked for by the machine id and lead to their pages', async () 
   const ask = vi.spyOn(api, 'agents').mockResolvedValue({ items: [summary()], next_cursor: null, total: 1 });
   const { findByRole, getByRole } = render(HostAgents, { host: host() });
   expect((await findByRole('link', { name: 'otelcol' })).getAttribute('href')).toBe('/agents/0195f0a0-7d0c-7cc0-8000-000000000001');
-  expect(getByRole('link', { name: 'In the list of agents' }).getAttribute('href')).toBe('/agents?selector=host.id%3D4c1d5ae07b9f4e22');
+  expect(getByRole('link', { name: 'View in the agent list' }).getAttribute('href')).toBe('/agents?selector=host.id%3D4c1d5ae07b9f4e22');
   expect(ask).toHaveBeenCalledWith('selector=host.id%3D4c1d5ae07b9f4e22&limit=20');
 });
 

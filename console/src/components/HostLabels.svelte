@@ -24,7 +24,7 @@
   const paths = $derived([...new Set(text.split('\n').map((line) => line.trim()).filter(Boolean))]);
   const badPath = $derived(paths.find((path) => !path.startsWith('/') || path.split('/').includes('..')));
   const change = $derived<HostChange>(what === 'labels' ? { labels: read.labels } : { allowed_paths: paths });
-  const why = $derived(what === 'labels' ? read.fault : badPath === undefined ? null : `“${badPath}” is no absolute path without “..”.`);
+  const why = $derived(what === 'labels' ? read.fault : badPath === undefined ? null : `“${badPath}” must be an absolute path without “..”.`);
 
   function edit(): void {
     text = what === 'labels' ? labels.map(([key, value]) => `${key}=${value}`).join('\n') : host.allowed_paths.join('\n');
@@ -43,16 +43,16 @@
     <ActButton look="plain" why={session.whyNot('operator')} onclick={edit}>Edit labels</ActButton>
   {:else}
     {#each host.allowed_paths as path, at (at)}<code class="label"><bdi>{visible(path)}</bdi></code>
-    {:else}<span class="muted small">None: containers see nothing of the machine but their volumes.</span>{/each}
+    {:else}<span class="muted small">No paths are allowed individually.</span>{/each}
     <ActButton look="plain" why={session.whyNot('admin')} onclick={edit}>Edit paths</ActButton>
   {/if}
 </div>
 
 {#if editing}
-  <ConfirmDialog title="{what === 'labels' ? 'Labels of' : 'Paths that containers may see of'} {called}" action="Save the {what} of {called}" {why} command={why === null ? setCommand(host, change) : null} act={save} onclose={() => (editing = false)}>
-    <label>{what === 'labels' ? 'One key=value in a line' : 'One path in a line'} <textarea class="field mono" rows="5" bind:value={text} spellcheck="false"></textarea></label>
-    {#if what === 'labels'}<p class="muted">Services choose hosts by labels (x-muster.placement). What runs stays where it is; the next deployments see the new labels.</p>
-    {:else}<p class="muted">Services may mount these paths and what is below them, with all that the machine keeps there. Containers that run keep what they have.</p>{/if}
+  <ConfirmDialog title="{what === 'labels' ? 'Labels of' : 'Allowed host paths of'} {called}" action="Save {what} of {called}" {why} command={why === null ? setCommand(host, change) : null} act={save} onclose={() => (editing = false)}>
+    <label>{what === 'labels' ? 'One key=value per line' : 'One path per line'} <textarea class="field mono" rows="5" bind:value={text} spellcheck="false"></textarea></label>
+    {#if what === 'labels'}<p class="muted">Placement rules (x-muster.placement) match host labels. Changes apply to future deployments; running replicas are not moved.</p>
+    {:else}<p class="muted">Services can bind-mount these paths and everything under them. Running containers keep their mounts.</p>{/if}
   </ConfirmDialog>
 {/if}
 

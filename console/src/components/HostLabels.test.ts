@@ -19,7 +19,7 @@ test('labels are saved with the version that was seen', async () => {
   await fireEvent.click(getByRole('button', { name: 'Edit labels' }));
   const box = getByLabelText(/One key=value/);
   await fireEvent.input(box, { target: { value: 'zone' } });
-  getByText('“zone” has no “=”.');
+  getByText('“zone” is missing “=”.');
   await fireEvent.input(box, { target: { value: 'zone=b' } });
   getByText('muster hosts set one -l zone=b');
   await fireEvent.submit(box.closest('form')!);
@@ -31,12 +31,12 @@ test('paths are for admins, and must be absolute', async () => {
   session.user = { name: 'olga', role: 'operator' };
   const props = { host: host(), etag: null, what: 'paths' as const, ondone: () => {} };
   const first = render(HostLabels, props);
-  first.getByText('This needs the role admin; you are signed in as operator.');
+  first.getByText('Requires the admin role; your role is operator.');
   first.unmount();
   session.user = { name: 'ada', role: 'admin' };
   const { getByRole, getByLabelText, getByText } = render(HostLabels, props);
   await fireEvent.click(getByRole('button', { name: 'Edit paths' }));
   await fireEvent.input(getByLabelText(/One path/), { target: { value: '/srv/../etc' } });
-  getByText('“/srv/../etc” is no absolute path without “..”.');
-  expect((getByRole('button', { name: 'Save the paths of one', hidden: true }) as HTMLButtonElement).disabled).toBe(true);
+  getByText('“/srv/../etc” must be an absolute path without “..”.');
+  expect((getByRole('button', { name: 'Save paths of one', hidden: true }) as HTMLButtonElement).disabled).toBe(true);
 });

@@ -16,7 +16,7 @@
   const shown = $derived(open ? lines : lines.slice(0, FEW));
 </script>
 
-<Fault what="The lines could not be read" error={list.error} />
+<Fault what="Could not load the log" error={list.error} />
 {#if lines.length > 0}
   <ol>
     {#each shown as line, at (`${line.at} ${at}`)}
@@ -24,7 +24,7 @@
     {/each}
   </ol>
   {#if lines.length > FEW}<button type="button" class="button plain" aria-expanded={open} onclick={() => (open = !open)}>{open ? `Show the last ${FEW}` : `Show the last ${count(lines.length, 'line')}`}</button>{/if}
-{:else if list.value}<p class="muted">This host has said nothing.</p>{/if}
+{:else if list.value}<p class="muted">No log entries</p>{/if}
 
 <style>
   li { display: grid; grid-template-columns: 88px 48px 56px minmax(0, 1fr); gap: 0 var(--u2); padding: 5px 0; border-bottom: 1px solid var(--line); font-size: var(--size); }

@@ -22,5 +22,5 @@ test('the newest line is the first, and the rest is a click away', async () => {
 
 test('a host that said nothing is said to', async () => {
   vi.spyOn(hosts, 'log').mockResolvedValue({ items: [] });
-  await render(HostLog, { host: { id: 'hst_1' } }).findByText('This host has said nothing.');
+  await render(HostLog, { host: { id: 'hst_1' } }).findByText('No log entries');
 });

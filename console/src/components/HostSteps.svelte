@@ -29,25 +29,25 @@
     if (!watched.value || host) return null;
     const { token } = watched.value;
     if (token?.state === 'waiting') return null;
-    return token?.state === 'expired' ? 'No machine joined with this command in time.' : 'This command was taken back.';
+    return token?.state === 'expired' ? 'The join command expired unused.' : 'The join command was revoked.';
   });
 </script>
 
-<Fault what="How far it is could not be read" error={watched.error} />
-{#if over}<Notice tone="warn" title={over}>Make another one.</Notice>
+<Fault what="Could not load join progress" error={watched.error} />
+{#if over}<Notice tone="warn" title={over}>Generate a new one.</Notice>
 {:else}
-  <ol aria-label="What has happened">
+  <ol aria-label="Join progress">
     {#each list as step, at (at)}
       <li class:done={step.done}>
         <svg viewBox="0 0 12 12" width="12" height="12" aria-hidden="true">{#if step.done}<path d="M2 6.5l2.8 2.8L10 3.5" />{:else}<circle cx="6" cy="6" r="4" />{/if}</svg>
-        <span><span class="visually-hidden">{step.done ? 'done: ' : 'not yet: '}</span><bdi>{visible(step.text)}</bdi></span>
+        <span><span class="visually-hidden">{step.done ? 'done: ' : 'pending: '}</span><bdi>{visible(step.text)}</bdi></span>
       </li>
     {/each}
   </ol>
 {/if}
 <p role="status">
   {#if ready && host}<strong><a href={hostHref(host)}><bdi>{oneLine(host.name)}</bdi></a> is ready.</strong> Next: <code>muster deploy --file compose.yaml</code>
-  {:else if !over}<span class="pulse" aria-hidden="true"></span><span class="muted">{host ? 'Waiting for the next step.' : 'Waiting for the machine.'} It shows here by itself.</span>{/if}
+  {:else if !over}<span class="pulse" aria-hidden="true"></span><span class="muted">{host ? 'Waiting for the next step.' : 'Waiting for the machine.'} This list updates automatically.</span>{/if}
 </p>
 
 <style>

@@ -13,7 +13,7 @@ test('a machine that joined is ticked off as far as it is', async () => {
   vi.spyOn(hosts, 'get').mockResolvedValue(tagged(host({ engine: null, in_sync: false })));
   const { findByText, getByText, container } = render(HostSteps, { token: '4' });
   await findByText('joined as one');
-  getByText('its container engine answers: none does yet, install Docker or start it');
+  getByText('container engine not detected, install or start Docker');
   expect(container.querySelectorAll('li.done')).toHaveLength(2);
 });
 
@@ -28,6 +28,6 @@ test('one that is ready leads to its page', async () => {
 test('a command that is over says so', async () => {
   vi.spyOn(hosts, 'tokens').mockResolvedValue({ items: [joinToken({ state: 'expired' })] });
   const { findByText, queryByText } = render(HostSteps, { token: '4' });
-  await findByText('No machine joined with this command in time.');
-  expect(queryByText('the machine joins')).toBeNull();
+  await findByText('The join command expired unused.');
+  expect(queryByText('machine joined')).toBeNull();
 });

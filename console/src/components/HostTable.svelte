@@ -13,9 +13,9 @@
   /** Two for a glance; its page has all. */
   const MOST = 2;
   const COLUMNS = [
-    { id: 'state', head: 'State', least: 92 }, { id: 'name', head: 'Host', least: 120 }, { id: 'wrong', head: 'What is wrong', least: 240, fold: 1, label: '' },
+    { id: 'state', head: 'State', least: 92 }, { id: 'name', head: 'Host', least: 120 }, { id: 'wrong', head: 'Problems', least: 240, fold: 1, label: '' },
     { id: 'replicas', head: 'Replicas', least: 72 }, { id: 'cpu', head: 'CPU', least: 96, fold: 3 }, { id: 'memory', head: 'Memory', least: 112, fold: 4 },
-    { id: 'disk', head: 'Disk', least: 112, fold: 5 }, { id: 'engine', head: 'Engine', least: 72, fold: 6 }, { id: 'agent', head: 'Agent', least: 72, fold: 7 }, { id: 'heard', head: 'Last heard', least: 76, fold: 2 },
+    { id: 'disk', head: 'Disk', least: 112, fold: 5 }, { id: 'engine', head: 'Engine', least: 72, fold: 6 }, { id: 'agent', head: 'Agent', least: 72, fold: 7 }, { id: 'heard', head: 'Last seen', least: 76, fold: 2 },
   ];
   /** In the second line only what is known. */
   const has = (id: string, host: Host): boolean => id !== 'wrong' || host.problems.length > 0;
@@ -23,7 +23,7 @@
 
 {#snippet room(host: Host, of: 'CPU' | 'Memory' | 'Disk', folded: boolean)}
   {@const use = of === 'CPU' ? cpuUse(host) : of === 'Memory' ? memoryUse(host) : diskUse(host)}
-  {#if folded}{use ? `${use.used}, ${use.free}${host.state === 'offline' ? ' as it was last' : ''}` : 'not known'}
+  {#if folded}{use ? `${use.used}, ${use.free}${host.state === 'offline' ? ' last known' : ''}` : 'unknown'}
   {:else}<UseBar {of} {use} old={host.state === 'offline'} small />{/if}
 {/snippet}
 
@@ -34,7 +34,7 @@
     {#each Object.entries(host.labels) as [key, value] (key)}<span class="label"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}
   {:else if id === 'wrong'}
     {#each host.problems.slice(0, MOST) as problem, at (at)}<span class="problem"><bdi>{oneLine(problem)}</bdi></span>
-    {:else}<span class="muted">nothing</span>{/each}
+    {:else}<span class="muted">no problems</span>{/each}
     {#if restWords(host, MOST)}<a href={hostHref(host)} class="small">{restWords(host, MOST)}</a>{/if}
   {:else if id === 'replicas'}{host.replicas === 0 ? 'none' : `${number(host.ready)} of ${number(host.replicas)}`}
   {:else if id === 'cpu'}{@render room(host, 'CPU', folded)}
@@ -50,7 +50,7 @@
 <style>
   .word, .problem { display: block; }
   .hosts :global(th.state) { width: 104px; }
-  .hosts :global(th.wrong) { width: 34%; }
+  .hosts :global(th.wrong) { width: 24%; }
   .hosts :global(td.replicas) { white-space: nowrap; }
   .hosts :global(th.heard) { width: 88px; }
   .label { display: inline-block; margin-left: var(--u1); padding: 0 5px; border: 1px solid var(--line); border-radius: 3px; background: var(--bg-sunk); font-size: var(--size-small); line-height: 18px; }

@@ -14,7 +14,7 @@ test('a host tells its state, what is wrong, and its room', () => {
 
 test('the load of a host that is away is not shown as if it were now', () => {
   const { getByTitle, getByText } = render(HostTable, { hosts: [host({ state: 'offline', since: null, last_seen: null, address: null, replicas: 0 })] });
-  for (const of of ['CPU', 'Memory', 'Disk']) expect(getByTitle(new RegExp(`^${of}: .*, as it was last$`)).classList).toContain('old');
+  for (const of of ['CPU', 'Memory', 'Disk']) expect(getByTitle(new RegExp(`^${of}: .*, last known$`)).classList).toContain('old');
   for (const word of ['offline', 'never', 'none']) getByText(word);
 });
 

@@ -25,7 +25,7 @@
         <span class="why"><bdi>{oneLine(host.problems[0] ?? '')}</bdi>{#if restWords(host, 1)}{' '}<a class="rest" href={hostHref(host)}>{restWords(host, 1)}</a>{/if}</span>
       </div>
     {/each}
-    {#if ill.length > MOST}<p class="small"><a href="/hosts?show=needs+you">All {number(ill.length)} that need somebody</a></p>{/if}
+    {#if ill.length > MOST}<p class="small"><a href="/hosts?show=needs+you">All {number(ill.length)} that need attention</a></p>{/if}
   </Section>
 {/if}
 

@@ -10,11 +10,11 @@ afterEach(() => vi.restoreAllMocks());
 test('hosts that need somebody are named with what is wrong', async () => {
   vi.spyOn(hosts, 'list').mockResolvedValue({ items: [host(), ...[2, 3, 4, 5, 6, 7].map((n) => host({ id: `hst_${n}`, name: `h${n}`, problems: [`reason ${n}`, ...(n === 3 ? ['another'] : [])] }))] });
   const { findByRole, getByText, queryByText, getByRole } = render(HostsNow);
-  expect((await findByRole('link', { name: 'All 7 hosts are online; 6 need you.' })).getAttribute('href')).toBe('/hosts');
+  expect((await findByRole('link', { name: 'All 7 hosts are online; 6 need attention.' })).getAttribute('href')).toBe('/hosts');
   getByText('reason 6');
   expect(getByRole('link', { name: 'and 1 more' }).getAttribute('href')).toBe('/hosts/h3');
   expect([queryByText('reason 7'), queryByText('one')]).toEqual([null, null]);
-  expect(getByRole('link', { name: 'All 6 that need somebody' }).getAttribute('href')).toBe('/hosts?show=needs+you');
+  expect(getByRole('link', { name: 'All 6 that need attention' }).getAttribute('href')).toBe('/hosts?show=needs+you');
 });
 
 test('without a host nothing is shown', async () => {

@@ -6,7 +6,7 @@
   const { onclose }: { onclose: () => void } = $props();
 </script>
 
-<Dialog title="Keys" {onclose}>
+<Dialog title="Keyboard shortcuts" {onclose}>
   <dl>
     {#each KEYS as { keys, does } (keys)}
       <dt>{#each keys.split(' ') as key (key)}<kbd>{key}</kbd>{/each}</dt>

@@ -19,7 +19,7 @@
   <Page {...props} />
 {:catch cause}
   <Notice tone="bad" title="This page could not be loaded." raw={String(cause)}>
-    The server may have been upgraded since this tab was opened, or be out of reach.
-    <button type="button" class="button" onclick={() => window.location.reload()}>Load again</button>
+    The server is unreachable or was upgraded after this tab was opened.
+    <button type="button" class="button" onclick={() => window.location.reload()}>Reload</button>
   </Notice>
 {/await}

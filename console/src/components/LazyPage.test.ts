@@ -11,5 +11,5 @@ test('the page is given what its address holds', async () => {
 
 test('a page that is gone says what to do', async () => {
   const { findByRole } = render(LazyPage, { props: { load: () => Promise.reject(new Error('404')) } });
-  expect((await findByRole('alert')).textContent).toContain('may have been upgraded');
+  expect((await findByRole('alert')).textContent).toContain('was upgraded');
 });

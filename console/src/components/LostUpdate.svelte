@@ -26,23 +26,23 @@
 </script>
 
 <section aria-labelledby="lost-update">
-  <h2 id="lost-update">Revision {number(latest.number)} was saved by {oneLine(latest.author)} while you wrote yours, which began with revision {number(basedOn)}.</h2>
-  <p class="muted">{latest.message ? `“${oneLine(latest.message)}”, ` : ''}<Age time={latest.created_at} />. Nothing of yours is lost, and nothing of theirs can be: each revision stays in the history.</p>
+  <h2 id="lost-update">Revision {number(latest.number)} was saved by {oneLine(latest.author)} while you were editing revision {number(basedOn)}.</h2>
+  <p class="muted">{latest.message ? `“${oneLine(latest.message)}”, ` : ''}<Age time={latest.created_at} />. Your draft is intact, and their revision stays in the history.</p>
   <div class="both">
     <div>
-      <h3>What they changed</h3>
-      {#if theirs}<ChangeList changes={theirs.changes} /><DiffView diff={theirs} label="What they changed in" />{:else}<p class="muted">Reading it</p>{/if}
+      <h3>Their changes</h3>
+      {#if theirs}<ChangeList changes={theirs.changes} /><DiffView diff={theirs} label="Their changes to" />{:else}<p class="muted">Loading</p>{/if}
     </div>
     <div>
-      <h3>What your draft would change in their revision</h3>
-      {#if ours}<ChangeList changes={ours.changes} /><DiffView diff={ours} label="What your draft would change in" none="Your draft is the same as their revision." />{:else}<p class="muted">Reading it</p>{/if}
+      <h3>Your draft compared with their revision</h3>
+      {#if ours}<ChangeList changes={ours.changes} /><DiffView diff={ours} label="Your changes to" none="Your draft is the same as their revision." />{:else}<p class="muted">Loading</p>{/if}
     </div>
   </div>
   <div class="actions">
-    <button type="button" class="button primary" onclick={onkeep}>Go on with my draft, as revision {latest.number + 1}</button>
-    <button type="button" class="button" onclick={ondrop}>Drop my draft and edit revision {latest.number}</button>
+    <button type="button" class="button primary" onclick={onkeep}>Keep my draft as revision {latest.number + 1}</button>
+    <button type="button" class="button" onclick={ondrop}>Discard my draft and edit revision {latest.number}</button>
   </div>
-  <p class="muted small">To keep parts of both, copy theirs from the left into your draft below, then go on with it.</p>
+  <p class="muted small">To merge, copy their changes into your draft below, then keep your draft.</p>
 </section>
 
 <style>

@@ -16,7 +16,7 @@ test('both versions are shown and either can be gone on with', async () => {
   await findByText('mine');
   getByRole('heading', { name: /Revision 4 was saved by olga/ });
   await fireEvent.click(getByRole('button', { name: /as revision 5/ }));
-  await fireEvent.click(getByRole('button', { name: /Drop my draft/ }));
+  await fireEvent.click(getByRole('button', { name: /Discard my draft/ }));
   expect([onkeep.mock.calls.length, ondrop.mock.calls.length]).toEqual([1, 1]);
   vi.restoreAllMocks();
 });

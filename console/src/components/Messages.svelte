@@ -36,11 +36,11 @@
 </script>
 
 <details ontoggle={(event) => (open = event.currentTarget.open)}>
-  <summary>Messages as they pass</summary>
+  <summary>Live messages</summary>
   {#if why}<p class="muted small">{why}</p>
   {:else if open}
-    <Fault what="The messages could not be read" {error} />
-    <p class="muted small" role="status">{items && items.length > 0 ? 'The last 20 at most, the newest first. Secrets are masked.' : 'Waiting for the next message. The server keeps messages only while somebody watches.'}</p>
+    <Fault what="Could not load messages" {error} />
+    <p class="muted small" role="status">{items && items.length > 0 ? 'Up to 20 messages, newest first. Secrets are masked.' : 'Waiting for the next message. Messages are captured only while someone is watching.'}</p>
     <ol>
       {#each items ?? [] as message, at (key(message, at, items ?? []))}
         <li>

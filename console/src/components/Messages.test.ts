@@ -35,6 +35,6 @@ test('a viewer is told that it takes an operator', async () => {
   const asked = vi.spyOn(history, 'messages');
   const { container, findByText } = render(Messages, { uid: 'u' });
   await opened(container);
-  await findByText(/This needs the role operator/);
+  await findByText(/Requires the operator role/);
   expect(asked).not.toHaveBeenCalled();
 });

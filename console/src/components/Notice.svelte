@@ -17,7 +17,7 @@
 <div class="notice {tone}" role={tone === 'bad' ? 'alert' : 'status'}>
   <strong>{visible(title)}</strong>
   {#if children}<div>{@render children()}</div>{/if}
-  {#if raw}<details><summary>What the server said</summary><pre>{visible(raw)}</pre></details>{/if}
+  {#if raw}<details><summary>Server response</summary><pre>{visible(raw)}</pre></details>{/if}
 </div>
 
 <style>

@@ -7,7 +7,7 @@
 
   const { statuses }: { statuses: unknown } = $props();
   const COLUMNS = [
-    { id: 'name', head: 'Package', least: 110 }, { id: 'has', head: 'Has', least: 80, fold: 1 }, { id: 'offered', head: 'Offered', least: 80, fold: 2 }, { id: 'status', head: 'Status', least: 110 },
+    { id: 'name', head: 'Package', least: 110 }, { id: 'has', head: 'Installed', least: 80, fold: 1 }, { id: 'offered', head: 'Offered', least: 80, fold: 2 }, { id: 'status', head: 'Status', least: 110 },
   ];
   const rows = $derived(packagesOf(statuses));
   const error = $derived(typeof statuses === 'object' && statuses !== null && 'error' in statuses && typeof statuses.error === 'string' ? statuses.error : null);

@@ -13,9 +13,9 @@
   let done = $state(false);
   let error = $state.raw<ApiError | null>(null);
   const why = $derived.by(() => {
-    if (current === '') return 'Type your current password.';
-    if (fresh.length < LEAST_PASSWORD) return `A password has at least ${LEAST_PASSWORD} characters.`;
-    return fresh === again ? null : 'The new passwords differ.';
+    if (current === '') return 'Enter your current password.';
+    if (fresh.length < LEAST_PASSWORD) return `Use at least ${LEAST_PASSWORD} characters.`;
+    return fresh === again ? null : 'The new passwords do not match.';
   });
 
   async function change(event: SubmitEvent): Promise<void> {
@@ -36,10 +36,10 @@
   <input class="visually-hidden" autocomplete="username" value={session.user?.name ?? ''} readonly tabindex="-1" aria-hidden="true" />
   <label>Current password <input class="field" type="password" autocomplete="current-password" bind:value={current} /></label>
   <label>New password <input class="field" type="password" autocomplete="new-password" bind:value={fresh} /></label>
-  <label>New password again <input class="field" type="password" autocomplete="new-password" bind:value={again} /></label>
-  <Fault what="It was not changed" {error} />
-  {#if done}<Notice title="Your password is changed. Your other sessions are signed out." />{/if}
-  <ActButton submit {why}>Change my password</ActButton>
+  <label>Confirm new password <input class="field" type="password" autocomplete="new-password" bind:value={again} /></label>
+  <Fault what="Could not change the password" {error} />
+  {#if done}<Notice title="Password changed. Your other sessions have been signed out." />{/if}
+  <ActButton submit {why}>Change password</ActButton>
 </form>
 
 <style>

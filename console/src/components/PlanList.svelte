@@ -7,7 +7,7 @@
   const SIGNS = { new: '+', changed: '~', scaled: '~', unchanged: '=', removed: '−' };
   const replicas = (one: PlannedService): string =>
     one.change === 'new' || one.replicas_before === one.replicas_after ? count(one.replicas_after, 'replica') : `${number(one.replicas_before)} → ${count(one.replicas_after, 'replica')}`;
-  const what = (one: PlannedService): string => (one.change === 'removed' ? `${count(one.replicas_before, 'replica')} ${one.replicas_before === 1 ? 'is' : 'are'} stopped and removed; volumes stay` : `${replicas(one)}, ${one.update}`);
+  const what = (one: PlannedService): string => (one.change === 'removed' ? `${count(one.replicas_before, 'replica')} ${one.replicas_before === 1 ? 'is' : 'are'} stopped and removed; volumes are kept` : `${replicas(one)}, ${one.update}`);
 </script>
 
 <ul aria-label="Plan">

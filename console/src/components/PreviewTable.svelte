@@ -8,7 +8,7 @@
 
   const { preview }: { preview: Preview } = $props();
   const COLUMNS = [
-    { id: 'name', head: 'Agent', least: 120 }, { id: 'host', head: 'Host', least: 190, fold: 2, label: '' }, { id: 'outcome', head: 'Outcome', least: 150 }, { id: 'now', head: 'Given now', least: 120, fold: 1 },
+    { id: 'name', head: 'Agent', least: 120 }, { id: 'host', head: 'Host', least: 190, fold: 2, label: '' }, { id: 'outcome', head: 'Outcome', least: 150 }, { id: 'now', head: 'Current config', least: 120, fold: 1 },
   ];
   const counts = $derived(
     [
@@ -29,17 +29,17 @@
   {:else if id === 'host'}<bdi>{oneLine(agent.host ?? '–', 80)}</bdi>
   {:else if id === 'outcome'}<StatusMark kind="outcome" word={agent.outcome} />{#if agent.reason}<span class="why muted small"><bdi>{visible(agent.reason)}</bdi></span>{/if}
   {:else}
-    <span class="muted">{agent.now ? `${agent.now.config} ${agent.now.revision}` : 'nothing from here'}</span>
+    <span class="muted">{agent.now ? `${agent.now.config} ${agent.now.revision}` : 'none assigned'}</span>
     {#if agent.now && agent.state}{' '}<StatusMark kind="config" word={agent.state} />{/if}
   {/if}
 {/snippet}
 
-<ul class="counts" aria-label="Who is reached">
+<ul class="counts" aria-label="Outcome summary">
   {#each counts as { word, amount } (word)}<li><strong>{number(amount)}</strong> <StatusMark kind="outcome" {word} text={wordsOf(word, amount)} /></li>{/each}
 </ul>
 {#if preview.agents.length > 0}
-  <Table caption="Agents that match" columns={COLUMNS} rows={preview.agents} key={(agent) => agent.instance_uid} {cell} has={(id, agent) => id !== 'host' || Boolean(agent.host)} />
-  {#if preview.total > preview.agents.length}<p class="muted small">The first {number(preview.agents.length)} of {matching(preview.total)}.</p>{/if}
+  <Table caption="Matching agents" columns={COLUMNS} rows={preview.agents} key={(agent) => agent.instance_uid} {cell} has={(id, agent) => id !== 'host' || Boolean(agent.host)} />
+  {#if preview.total > preview.agents.length}<p class="muted small">Showing the first {number(preview.agents.length)} of {matching(preview.total)}.</p>{/if}
 {/if}
 
 <style>

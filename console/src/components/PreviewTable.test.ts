@@ -13,5 +13,5 @@ test('who gets it, who has it, and why others do not', () => {
   const { getByText, getAllByRole } = render(PreviewTable, { preview });
   expect(getAllByRole('listitem').map((item) => item.textContent?.replace(/\s+/g, ' ').trim())).toEqual(['1 gets it', '1 has it', '1 not configurable', '1 overridden']);
   getByText('it is the extension');
-  getByText('The first 2 of 4 agents that match.');
+  getByText('Showing the first 2 of 4 agents that match.');
 });

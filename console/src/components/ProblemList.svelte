@@ -13,15 +13,15 @@
     /** What stands before their number. */
     lead?: string;
   }
-  const { problems, state, ongo, rule = ['A revision with errors cannot be saved.', 'It can be saved all the same.'], lead = '' }: Props = $props();
+  const { problems, state, ongo, rule = ['A revision with errors cannot be saved.', 'Warnings do not block saving.'], lead = '' }: Props = $props();
   /** Line and column are 0 where a problem is about the whole file or the whole line. */
   const placeWords = ({ file, line, column }: Problem): string => [visible(fileLabel(file)), ...[line, column].filter((at) => at > 0)].join(':');
   const errors = $derived(problems.filter((one) => one.severity === 'error').length);
   const warnings = $derived(problems.length - errors);
   const verdict = $derived.by(() => {
-    if (state === 'empty') return 'Nothing is written yet.';
-    if (state === 'unchecked') return 'Not checked: the server does not answer. The draft is kept.';
-    if (problems.length === 0) return state === 'checking' ? 'Checking' : 'The server finds nothing wrong.';
+    if (state === 'empty') return 'Nothing to validate yet.';
+    if (state === 'unchecked') return 'Not validated: server unreachable. Your draft is kept.';
+    if (problems.length === 0) return state === 'checking' ? 'Checking' : 'No problems found.';
     const parts = [errors ? count(errors, 'error') : '', warnings ? count(warnings, 'warning') : ''].filter(Boolean);
     return `${lead}${parts.join(' and ')}. ${rule[errors ? 0 : 1]}`.trim();
   });

@@ -16,7 +16,7 @@ test('errors keep a revision from being saved, and each leads to its place', asy
 
 test('no answer is not called good', async () => {
   const { getByRole, rerender } = render(ProblemList, { props: { problems: [], state: 'unchecked', ongo: () => {} } });
-  expect(getByRole('status').textContent).toContain('Not checked');
+  expect(getByRole('status').textContent).toContain('Not validated');
   await rerender({ state: 'checked' });
-  expect(getByRole('status').textContent).toBe('The server finds nothing wrong.');
+  expect(getByRole('status').textContent).toBe('No problems found.');
 });

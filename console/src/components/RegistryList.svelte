@@ -13,7 +13,7 @@
   import Table from './Table.svelte';
 
   const COLUMNS = [
-    { id: 'registry', head: 'Registry', least: 130 }, { id: 'user', head: 'User', least: 90 }, { id: 'set', head: 'Set', least: 150, fold: 1 }, { id: 'does', head: 'Actions', least: 76 },
+    { id: 'registry', head: 'Registry', least: 130 }, { id: 'user', head: 'User', least: 90 }, { id: 'set', head: 'Updated', least: 150, fold: 1 }, { id: 'does', head: 'Actions', least: 76 },
   ];
   const list = new Watched(() => services.registries());
   $effect(() => list.follow());
@@ -21,7 +21,7 @@
   let error = $state.raw<ApiError | null>(null);
   let removing = $state.raw<Registry | null>(null);
   const role = $derived(session.whyNot('admin'));
-  const why = $derived(role ?? (form.registry.trim() && form.username.trim() && form.password ? null : 'It needs a registry, a user and a password.'));
+  const why = $derived(role ?? (form.registry.trim() && form.username.trim() && form.password ? null : 'Enter a registry, user and password.'));
 
   async function set(event: SubmitEvent): Promise<void> {
     event.preventDefault();
@@ -46,20 +46,20 @@
   {:else if !role}<button type="button" class="button plain danger" aria-label="Remove {one.registry}" onclick={() => (removing = one)}>Remove</button>{/if}
 {/snippet}
 
-<Fault what="The registries could not be read" error={list.error} />
+<Fault what="Could not load registries" error={list.error} />
 {#if list.value && list.value.length > 0}
   <Table caption="Registries" columns={COLUMNS} rows={list.value} key={(one) => one.registry} {cell} />
-{:else if list.value}<p class="muted small">There is none. Images of public registries need none.</p>{/if}
+{:else if list.value}<p class="muted small">No registry credentials. Public images do not need any.</p>{/if}
 <form class="fields" onsubmit={set}>
   <label>Registry <input class="field" bind:value={form.registry} placeholder="registry.example:5000" autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>User <input class="field" bind:value={form.username} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Password or token <input class="field" type="password" bind:value={form.password} autocomplete="new-password" /></label>
-  <ActButton submit {why}>Set 1 registry</ActButton>
+  <ActButton submit {why}>Save 1 registry</ActButton>
 </form>
-<Fault what="It was not set" {error} />
+<Fault what="Could not save" {error} />
 
 {#if removing}
   <ConfirmDialog title="Remove the registry {removing.registry}?" action="Remove 1 registry" danger typed={removing.registry} command="muster registries rm {shellQuote(removing.registry)}" act={remove} onclose={() => (removing = null)}>
-    <p>Hosts pull images of {removing.registry} without a user from now on; images that only {removing.username} may read are refused then. What runs, runs on.</p>
+    <p>Hosts will pull from {removing.registry} anonymously, so images that require {removing.username} will fail to pull. Running containers are not affected.</p>
   </ConfirmDialog>
 {/if}

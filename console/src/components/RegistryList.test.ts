@@ -16,17 +16,17 @@ test('it needs all three, and what the server refuses is told', async () => {
   vi.spyOn(services, 'registries').mockResolvedValue([]);
   const set = vi.spyOn(services, 'setRegistry').mockRejectedValue(new ApiError(422, 'not accepted', 'registry is a host name'));
   const { getByLabelText, getByRole, getByText, findByText } = render(RegistryList);
-  getByText('It needs a registry, a user and a password.');
+  getByText('Enter a registry, user and password.');
   await fireEvent.input(getByLabelText('Registry'), { target: { value: 'a/b' } });
   await fireEvent.input(getByLabelText('User'), { target: { value: 'robot' } });
   await fireEvent.input(getByLabelText('Password or token'), { target: { value: 'hush' } });
-  await fireEvent.submit(getByRole('button', { name: 'Set 1 registry' }).closest('form')!);
-  await findByText('It was not set: not accepted');
+  await fireEvent.submit(getByRole('button', { name: 'Save 1 registry' }).closest('form')!);
+  await findByText('Could not save: not accepted');
   expect(set).toHaveBeenCalledWith('a/b', 'robot', 'hush');
 });
 
 test('an operator is told who may', async () => {
   session.user = { name: 'olga', role: 'operator' };
   vi.spyOn(services, 'registries').mockResolvedValue([]);
-  render(RegistryList).getByText(/This needs the role admin/);
+  render(RegistryList).getByText(/Requires the admin role/);
 });

@@ -23,7 +23,7 @@
     <li>
       <div class="head">
         <strong>release {release.number}</strong>
-        {#if release.current}<span class="current">runs</span>
+        {#if release.current}<span class="current">current</span>
         {:else}
           {#if !release.served}<span class="muted small">never served</span>
           {:else if why === null}<button type="button" class="button back" onclick={() => onback(release)}>{toReleaseWords(release.number, current)}</button>{/if}

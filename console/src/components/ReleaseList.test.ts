@@ -8,7 +8,7 @@ test('the one that runs is marked, every other one can be gone to', async () => 
   const onback = vi.fn();
   const releases = [release(3, { current: true }), release(2)];
   const { getByRole, getByText, getAllByRole } = render(ReleaseList, { releases, why: null, onback });
-  getByText('runs');
+  getByText('current');
   getByText('image nginx:1.22 → nginx:1.23');
   expect(getAllByRole('button')).toHaveLength(1);
   await fireEvent.click(getByRole('button', { name: 'Roll back to release 2' }));

@@ -26,8 +26,8 @@
   <ConfirmDialog title="Remove the project {project.name}?" action={volumes ? `Remove ${count(project.services.length, 'service')} and ${count(project.volumes.length, 'volume')}` : `Remove ${count(project.services.length, 'service')}`} danger typed={project.name} {why} command="muster projects rm {shellQuote(project.name)}{volumes ? ' --volumes' : ''}" act={remove} onclose={() => (asking = false)}>
     <p>{count(project.services.length, 'service')} of {project.name} {project.services.length === 1 ? 'is' : 'are'} removed: {count(amount, 'replica')} {amount === 1 ? 'is' : 'are'} stopped and removed.</p>
     {#if project.volumes.length > 0}
-      <label class="check"><input type="radio" bind:group={volumes} value={false} /> <span>Keep {count(project.volumes.length, 'volume')}: {project.volumes.map((one) => one.name).join(', ')}. A later deployment finds {project.volumes.length === 1 ? 'it' : 'them'} again.</span></label>
-      <label class="check"><input type="radio" bind:group={volumes} value={true} /> <span>Remove {project.volumes.length === 1 ? 'it' : 'them'} with all that is in {project.volumes.length === 1 ? 'it' : 'them'}, for ever.</span></label>
+      <label class="check"><input type="radio" bind:group={volumes} value={false} /> <span>Keep {count(project.volumes.length, 'volume')}: {project.volumes.map((one) => one.name).join(', ')}. A later deployment can reuse {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
+      <label class="check"><input type="radio" bind:group={volumes} value={true} /> <span>Permanently delete {project.volumes.length === 1 ? 'it' : 'them'} and all data in {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
     {/if}
   </ConfirmDialog>
 {/if}

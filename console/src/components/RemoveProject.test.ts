@@ -19,8 +19,8 @@ test('volumes stay unless it is said otherwise, and the name must be typed', asy
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText, getByText } = render(RemoveProject, { project });
   await fireEvent.click(getByRole('button', { name: 'Remove this project' }));
-  await fireEvent.click(getByLabelText(/^Remove it with all that is in it/));
-  getByText('This needs the role admin; you are signed in as operator.');
+  await fireEvent.click(getByLabelText(/^Permanently delete it and all data in it/));
+  getByText('Requires the admin role; your role is operator.');
   await fireEvent.click(getByLabelText(/^Keep 1 volume: data/));
   await fireEvent.input(getByLabelText(/^Type/), { target: { value: 'shop' } });
   await fireEvent.submit(getByRole('button', { name: 'Remove 1 service', hidden: true }).closest('form')!);

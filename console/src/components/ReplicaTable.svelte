@@ -14,9 +14,9 @@
     { id: 'name', head: 'Replica', least: 80 }, { id: 'state', head: 'State', least: 130 }, { id: 'host', head: 'Host', least: 80 }, { id: 'release', head: 'Release', least: 64, fold: 2, number: true },
     { id: 'restarts', head: 'Restarts', least: 68, fold: 3, number: true }, { id: 'started', head: 'Started', least: 80, fold: 1 }, { id: 'addresses', head: 'Addresses', least: 120, fold: 4, class: 'mono' },
   ];
-  const PHASES: Record<string, string> = { starting: 'comes', draining: 'leaves', removing: 'is taken away' };
+  const PHASES: Record<string, string> = { starting: 'rolling out', draining: 'draining', removing: 'being removed' };
   const told = $derived(replicas.filter((one) => one.last_lines.length > 0));
-  const why = (one: Replica): string | null => one.reason ?? (one.exit_code === null ? null : `ended with exit code ${one.exit_code}`);
+  const why = (one: Replica): string | null => one.reason ?? (one.exit_code === null ? null : `exited with code ${one.exit_code}`);
 </script>
 
 {#snippet cell(id: string, one: Replica)}
@@ -25,16 +25,16 @@
     <StatusMark kind="replica" word={one.state} />
     {#if PHASES[one.phase] && one.phase !== one.state}<span class="muted small">{PHASES[one.phase]}</span>{/if}
     {#if why(one)}<span class="why small"><bdi>{visible(why(one) ?? '')}</bdi></span>{/if}
-  {:else if id === 'host'}<a href={hostHref({ name: one.host })}><bdi>{oneLine(one.host, 60)}</bdi></a>{#if !one.host_online}<span class="away" title="What stands here is as it was last"><StatusMark kind="host" word="offline" /></span>{/if}
+  {:else if id === 'host'}<a href={hostHref({ name: one.host })}><bdi>{oneLine(one.host, 60)}</bdi></a>{#if !one.host_online}<span class="away" title="Last known state"><StatusMark kind="host" word="offline" /></span>{/if}
   {:else if id === 'release'}{number(one.release)}
   {:else if id === 'restarts'}{number(one.restarts)}
   {:else if id === 'started'}<Age time={one.started_at} none="not yet" />
   {:else}{one.addresses.join(', ') || '–'}{/if}
 {/snippet}
 
-<Table caption="Replicas" columns={COLUMNS} rows={replicas} key={(one) => one.id} {cell} has={(id, one) => id !== 'addresses' || one.addresses.length > 0} none="There is no replica." />
+<Table caption="Replicas" columns={COLUMNS} rows={replicas} key={(one) => one.id} {cell} has={(id, one) => id !== 'addresses' || one.addresses.length > 0} none="No replicas" />
 {#each told as one (one.id)}
-  <h3>{replicaName(one)} printed last</h3>
+  <h3>Last output of {replicaName(one)}</h3>
   <CodeView text={one.last_lines.join('\n')} name="last lines of {replicaName(one)}" numbers={false} />
 {/each}
 

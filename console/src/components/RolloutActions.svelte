@@ -70,7 +70,7 @@
     else router.go('/assignments');
   }
   const close = (): void => void (asking = null);
-  const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'A batch is 1 to 100 percent.' : null);
+  const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'Batch size must be 1 to 100 percent.' : null);
 </script>
 
 <div class="actions">
@@ -83,27 +83,27 @@
       {#if former !== null}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to revision {former.revision}</button>{/if}
       {#if !moving || assignment.state === 'paused'}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/if}
       <!-- Neither stands alone in a line. -->
-      <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Change</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
+      <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Edit</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
     {/if}
   {/if}
 </div>
 
 {#snippet batches()}
-  <label>Batch, in percent of the agents <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? batchWords(p.eligible, percent)}</span></span></label>
+  <label>Batch size (% of agents) <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? batchWords(p.eligible, percent)}</span></span></label>
 {/snippet}
 
 {#if asking === 'pause'}
   <ConfirmDialog title="Pause this rollout?" action="Pause for {count(p.waiting, 'agent')}" command="muster assignments pause {id}" reason act={stop('pause')} onclose={close}>
-    <p>{count(p.waiting, 'agent')} {p.waiting === 1 ? 'waits' : 'wait'} and {p.waiting === 1 ? 'keeps' : 'keep'} what {p.waiting === 1 ? 'it has' : 'they have'}. The {number(p.released)} that were released keep revision {assignment.revision}. Resume goes on from here.</p>
+    <p>The rollout is held for {count(p.waiting, 'agent')}. The {number(p.released)} already released keep revision {assignment.revision}. You can resume later.</p>
   </ConfirmDialog>
 {:else if asking === 'resume'}
   <ConfirmDialog title="Resume this rollout?" action="Resume for {count(p.waiting, 'agent')}" command="muster assignments resume {id}" act={resume} onclose={close}>
-    {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>It paused by itself: {oneLine(assignment.pause.text)}. The faults seen so far are forgiven: only a new one pauses it again.</p>{/if}
-    <p>{count(p.waiting, 'agent')} more will be given revision {assignment.revision}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
+    {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>Paused automatically: {oneLine(assignment.pause.text)}. After resuming, only new failures pause it again.</p>{/if}
+    <p>The remaining {count(p.waiting, 'agent')} will receive revision {assignment.revision}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
   </ConfirmDialog>
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>
-    <p>Nobody more gets revision {assignment.revision}. The {number(p.released)} that were given it keep it; to take it back from them, roll back instead.</p>
+    <p>No more agents will receive revision {assignment.revision}. The {number(p.released)} that received it keep it; roll back to revert them.</p>
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
   <ConfirmDialog title={asking === 'back' ? `Roll back to revision ${to}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent)} act={rollOut} onclose={close}>
@@ -113,21 +113,21 @@
       </select>
     </label>
     {@render batches()}
-    <p>{count(p.eligible, 'agent')} {p.eligible === 1 ? 'is' : 'are'} given revision {to}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', the broken ones among them' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has given nobody that revision before.' : ''} What a rollout now on its way has not reached is not reached any more.</p>
-    <p class="muted">Everything stays in the history: the way back from this is the same as this.</p>
+    <p>{count(p.eligible, 'agent')} will receive revision {to}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
+    <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}
-  <ConfirmDialog title="Change this assignment" action="Save 1 assignment" command={setCommand(assignment.id, change)} act={save} onclose={close}>
-    <SelectorInput label="Agents, by selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
+  <ConfirmDialog title="Edit assignment" action="Save 1 assignment" command={setCommand(assignment.id, change)} act={save} onclose={close}>
+    <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
-    <label>Batch of the next rollout, in percent <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
-    <p>Agents that match from now on are given {assignment.settled_revision === null ? 'nothing until they are released' : `revision ${assignment.settled_revision}`}; agents that match no more run on with what they have, or get what else matches them. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">See whom it would reach</a></p>
+    <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
+    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `revision ${assignment.settled_revision}`}. Agents that no longer match keep their configuration unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
-  <ConfirmDialog title="Delete this assignment?" action={clear ? `Take it away from ${count(p.eligible, 'agent')}` : 'Delete 1 assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
-    <p>{assignment.config} is no longer given to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
-    <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>{count(p.eligible, 'agent')} run on with what they have, unmanaged.</span></label>
-    <label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Take it away: they are offered an empty configuration. What an agent does then is its own; a Collector may stop.</span></label>
+  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear configuration on ${count(p.eligible, 'agent')}` : 'Delete 1 assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
+    <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
+    <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current configuration on {count(p.eligible, 'agent')}, unmanaged.</span></label>
+    <label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: agents are offered an empty configuration. The effect depends on the agent; a Collector may stop.</span></label>
   </ConfirmDialog>
 {/if}
 

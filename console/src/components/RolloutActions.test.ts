@@ -16,7 +16,7 @@ afterEach(() => {
 
 test('a viewer is told why nothing can be done', () => {
   session.user = { name: 'eve', role: 'viewer' };
-  render(RolloutActions, { props }).getByText(/This needs the role operator/);
+  render(RolloutActions, { props }).getByText(/Requires the operator role/);
 });
 
 test('rolling back names revision and reach, and goes all at once', async () => {
@@ -24,7 +24,7 @@ test('rolling back names revision and reach, and goes all at once', async () => 
   const roll = vi.spyOn(assignments, 'roll').mockResolvedValue({ value: assignment(), etag: null, status: 200 });
   const { getByRole, getByText } = render(RolloutActions, { props });
   await fireEvent.click(getByRole('button', { name: 'Roll back to revision 2' }));
-  getByText(/38 agents are given revision 2, all at once/);
+  getByText(/38 agents will receive revision 2, all at once/);
   await fireEvent.submit(getByRole('button', { name: 'Roll back 38 agents', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(roll).toHaveBeenCalledWith('7', 2, 100));
 });
@@ -34,5 +34,5 @@ test('a paused rollout resumes for those that wait, and says that faults are for
   const paused = assignment({ state: 'paused', pause: { kind: 'failed', agent: 'a', text: 'a failed' } });
   const { getByRole, getByText } = render(RolloutActions, { props: { ...props, assignment: paused } });
   await fireEvent.click(getByRole('button', { name: 'Resume for 22 agents' }));
-  getByText(/faults seen so far are forgiven/);
+  getByText(/only new failures pause it again/);
 });

@@ -38,7 +38,7 @@
 
   $effect(() => void tried(async () => {}));
   const role = $derived(session.whyNot('operator'));
-  const why = $derived(role ?? (name.trim() === '' ? 'It needs a name.' : null));
+  const why = $derived(role ?? (name.trim() === '' ? 'Enter a name.' : null));
 </script>
 
 <Dialog title="Saved views" {onclose}>
@@ -52,11 +52,11 @@
         </li>
       {/each}
     </ul>
-  {:else if all}<p class="muted">There is none yet. Filter the list, then save it here under a name; everybody sees it.</p>{/if}
+  {:else if all}<p class="muted">No saved views. Filter the list and save it here. Views are shared with all users.</p>{/if}
   <form onsubmit={save}>
-    <label>{isFiltered(query) ? 'Save these filters and this order as' : 'Save all agents in this order as'} <input class="field" bind:value={name} maxlength="100" autocomplete="off" /></label>
-    <Fault what="It was not done" {error} />
-    <ActButton submit {why}>Save the view</ActButton>
+    <label>{isFiltered(query) ? 'Save filters and sort order as' : 'Save all agents in this order as'} <input class="field" bind:value={name} maxlength="100" autocomplete="off" /></label>
+    <Fault what="Action failed" {error} />
+    <ActButton submit {why}>Save view</ActButton>
   </form>
 </Dialog>
 

@@ -18,7 +18,7 @@ test('a view is a link, and what is shown can be saved', async () => {
   const query = readQuery('?state=silent');
   const { findByRole, getByLabelText, getByRole } = render(SavedViews, { props: { query, onclose: () => {} } });
   expect((await findByRole('link', { name: 'Ill', hidden: true })).getAttribute('href')).toBe('/agents?health=unhealthy');
-  await fireEvent.input(getByLabelText(/^Save these filters/), { target: { value: 'Quiet' } });
-  await fireEvent.submit(getByRole('button', { name: 'Save the view', hidden: true }).closest('form')!);
+  await fireEvent.input(getByLabelText(/^Save filters/), { target: { value: 'Quiet' } });
+  await fireEvent.submit(getByRole('button', { name: 'Save view', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(save).toHaveBeenCalledWith('Quiet', query));
 });

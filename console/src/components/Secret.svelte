@@ -7,7 +7,7 @@
 </script>
 
 <Notice tone="warn" {title}>
-  <p>It is shown only now. Copy it to where it is needed, then put it away.</p>
+  <p>It is shown only once. Copy it and store it securely.</p>
   <CodeView {text} {name} numbers={false} />
-  <button type="button" class="button" onclick={onclose}>I have it</button>
+  <button type="button" class="button" onclick={onclose}>Done</button>
 </Notice>

@@ -7,6 +7,6 @@ test('a secret is put away', async () => {
   const onclose = vi.fn();
   const { getByText, getByRole } = render(Secret, { props: { title: 'A token', text: 'muster_api_x', name: 'token', onclose } });
   getByText('muster_api_x');
-  await fireEvent.click(getByRole('button', { name: 'I have it' }));
+  await fireEvent.click(getByRole('button', { name: 'Done' }));
   expect(onclose).toHaveBeenCalled();
 });

@@ -14,7 +14,7 @@
 
   const { project }: { project: string } = $props();
   const COLUMNS = [
-    { id: 'name', head: 'Name', least: 90 }, { id: 'content', head: 'Content', least: 130, fold: 1, label: '' }, { id: 'used', head: 'Used by', least: 90 }, { id: 'set', head: 'Set', least: 150, fold: 2 }, { id: 'does', head: 'Actions', least: 76 },
+    { id: 'name', head: 'Name', least: 90 }, { id: 'content', head: 'Value', least: 130, fold: 1, label: '' }, { id: 'used', head: 'Used by', least: 90 }, { id: 'set', head: 'Updated', least: 150, fold: 2 }, { id: 'does', head: 'Actions', least: 76 },
   ];
   const list = new Watched(() => services.secrets(project));
   $effect(() => list.follow(['projects', project]));
@@ -30,9 +30,9 @@
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
-    if (name.trim() === '') return 'It needs a name.';
+    if (name.trim() === '') return 'Enter a name.';
     if (!isName(name.trim())) return NAME_RULE;
-    return text === '' && !file ? 'Type its content, or choose a file.' : null;
+    return text === '' && !file ? 'Enter a value or choose a file.' : null;
   });
 
   async function set(event: SubmitEvent): Promise<void> {
@@ -58,27 +58,27 @@
 {#snippet cell(id: string, one: ProjectSecret)}
   {#if id === 'name'}{one.name}
   {:else if id === 'content'}<span class="muted">version {one.version}, {number(one.size_bytes)} bytes</span>
-  {:else if id === 'used'}{#if one.used_by.length > 0}{one.used_by.join(', ')}{:else}<span class="muted">nobody</span>{/if}
+  {:else if id === 'used'}{#if one.used_by.length > 0}{one.used_by.join(', ')}{:else}<span class="muted">unused</span>{/if}
   {:else if id === 'set'}<Age time={one.created_at} /> <span class="muted">by {oneLine(one.created_by, 60)}</span>
   {:else if !session.whyNot('operator')}<button type="button" class="button plain danger" aria-label="Remove {one.name}" onclick={() => (removing = one)}>Remove</button>{/if}
 {/snippet}
 
-<Fault what="The secrets could not be read" error={list.error} />
+<Fault what="Could not load secrets" error={list.error} />
 {#if list.value && list.value.length > 0}
   <Table caption="Secrets of {project}" columns={COLUMNS} rows={list.value} key={(one) => one.name} {cell} />
-{:else if list.value}<p class="muted small">There is none. A file that says <code>secrets: {'{'}db: {'{'}external: true{'}}'}</code> gets what is set here as <code>db</code>.</p>{/if}
+{:else if list.value}<p class="muted small">No secrets yet. A Compose file with <code>secrets: {'{'}db: {'{'}external: true{'}}'}</code> uses the secret named <code>db</code>.</p>{/if}
 <form class="fields" onsubmit={set}>
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
-  <label>Content <input class="field" type="password" bind:value={text} autocomplete="new-password" disabled={file !== null} /></label>
+  <label>Value <input class="field" type="password" bind:value={text} autocomplete="new-password" disabled={file !== null} /></label>
   <label>or a file <input type="file" bind:this={picker} onchange={(event) => (file = event.currentTarget.files?.[0] ?? null)} /></label>
-  <ActButton submit {why}>{known ? 'Set it anew' : 'Set 1 secret'}</ActButton>
+  <ActButton submit {why}>{known ? 'Update secret' : 'Set 1 secret'}</ActButton>
 </form>
-<Fault what="It was not set" {error} />
-<p class="muted small" role="status">{done ? `${done} is set. ` : ''}Services that run get a new content with their next deployment. Nobody is shown it again.</p>
+<Fault what="Could not save" {error} />
+<p class="muted small" role="status">{done ? `${done} is set. ` : ''}Running services receive the new value on their next deployment. Values are never shown again.</p>
 
 {#if removing}
   <ConfirmDialog title="Remove the secret {removing.name}?" action="Remove 1 secret" danger typed={removing.name} command="muster secrets rm {shellQuote(`${project}/${removing.name}`)}" act={remove} onclose={() => (removing = null)}>
-    <p>{removing.name} of {project}: replicas that have it keep it until they are replaced; new deployments cannot name it any more.{removing.used_by.length > 0 ? ` ${removing.used_by.join(', ')} uses it.` : ''}</p>
+    <p>{removing.name} of {project}: existing replicas keep it until they are replaced; new deployments cannot reference it.{removing.used_by.length > 0 ? ` Used by ${removing.used_by.join(', ')}.` : ''}</p>
   </ConfirmDialog>
 {/if}
 

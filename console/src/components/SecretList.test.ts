@@ -18,11 +18,11 @@ test('a secret is set, and its content leaves the page', async () => {
   const { findByText, getByLabelText, getByRole } = render(SecretList, { project: 'shop' });
   await findByText('version 2, 24 bytes');
   await fireEvent.input(getByLabelText('Name'), { target: { value: 'db' } });
-  await fireEvent.input(getByLabelText('Content'), { target: { value: 'hush' } });
-  await fireEvent.submit(getByRole('button', { name: 'Set it anew' }).closest('form')!);
+  await fireEvent.input(getByLabelText('Value'), { target: { value: 'hush' } });
+  await fireEvent.submit(getByRole('button', { name: 'Update secret' }).closest('form')!);
   await findByText(/db is set\./);
   expect(set).toHaveBeenCalledWith('shop', 'db', new TextEncoder().encode('hush'));
-  expect((getByLabelText('Content') as HTMLInputElement).value).toBe('');
+  expect((getByLabelText('Value') as HTMLInputElement).value).toBe('');
 });
 
 test('a name that cannot be is told, and a viewer sees the names only', async () => {
@@ -30,6 +30,6 @@ test('a name that cannot be is told, and a viewer sees the names only', async ()
   vi.spyOn(services, 'secrets').mockResolvedValue([db]);
   const { findByText, getByText, queryByRole } = render(SecretList, { project: 'shop' });
   await findByText('db');
-  getByText(/This needs the role operator/);
+  getByText(/Requires the operator role/);
   expect(queryByRole('button', { name: 'Remove db' })).toBeNull();
 });

@@ -31,20 +31,20 @@
   const target = $derived(back ?? chosen);
   const isBack = $derived(target !== null && target.number < (current?.number ?? 0));
   const steps = $derived(target && current ? between(releases, target.number, current.number) : []);
-  const bad = $derived(!Number.isInteger(replicas) || replicas < 0 || replicas > 1000 ? 'A service has 0 to 1000 replicas.' : replicas === service.wanted ? 'It has that many already.' : null);
+  const bad = $derived(!Number.isInteger(replicas) || replicas < 0 || replicas > 1000 ? 'Enter 0 to 1000 replicas.' : replicas === service.wanted ? 'The replica count is unchanged.' : null);
 
   function follow(begun: Deployment | undefined, already: string): void {
     if (begun) router.go(deploymentHref(begun.id));
     else nothing = already;
   }
   async function scale(): Promise<void> {
-    follow((await services.scale(service.project, service.name, replicas)).value, `it has ${count(replicas, 'replica')} already`);
+    follow((await services.scale(service.project, service.name, replicas)).value, `already scaled to ${count(replicas, 'replica')}`);
   }
   async function rollBack(reason: string): Promise<void> {
-    if (target) follow((await services.rollBack(service.project, service.name, target.number, reason)).value, `it runs release ${target.number} already`);
+    if (target) follow((await services.rollBack(service.project, service.name, target.number, reason)).value, `already on release ${target.number}`);
   }
   async function remove(): Promise<void> {
-    follow((await services.remove(service.project, service.name)).value, 'nothing of it runs');
+    follow((await services.remove(service.project, service.name)).value, 'the service is not running');
   }
   function close(): void {
     asking = null;
@@ -53,7 +53,7 @@
   }
 </script>
 
-{#if nothing}<Notice tone="info" title="Nothing was done: {nothing}." />{/if}
+{#if nothing}<Notice tone="info" title="No changes: {nothing}." />{/if}
 <div class="actions">
   <a class="button" href="/deploy?project={encodeURIComponent(service.project)}">Deploy</a>
   {#if role}<ActButton why={role}>Scale</ActButton>
@@ -65,24 +65,24 @@
 </div>
 
 {#if target}
-  <ConfirmDialog title={isBack ? `Roll ${fullName(service)} back?` : `Bring ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Bring'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
-    <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(target.image, 120)}</bdi>), one replica at a time. When a new one does not work, it goes back to what runs now.</p>
+  <ConfirmDialog title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
+    <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(target.image, 120)}</bdi>), one replica at a time. If a new replica fails, the current release is restored.</p>
     {#if steps.some((step) => step.changes.length > 0)}
-      <p>{isBack ? 'This is taken back:' : 'This comes:'}</p>
+      <p>{isBack ? 'Changes to revert:' : 'Changes to apply:'}</p>
       <ul class="small">{#each steps as step (step.number)}{#each step.changes as change, at (at)}<li><span class="muted">release {step.number}</span> <bdi>{visible(change)}</bdi></li>{/each}{/each}</ul>
     {/if}
-    <p class="muted">It lasts until the project's files are deployed again.</p>
+    <p class="muted">The next deployment of the project overrides this.</p>
   </ConfirmDialog>
 {:else if asking === 'scale'}
   <ConfirmDialog title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>
     <label>Replicas <input class="field number" type="number" min="0" max="1000" step="1" bind:value={replicas} /></label>
     {#if !bad}<p>{scaleWords(service, replicas)}</p>{/if}
-    {#if !bad && replicas > 1 && service.volumes.length > 0}<p>They share {service.volumes.length === 1 ? 'the volume' : 'the volumes'} <bdi>{service.volumes.join(', ')}</bdi>, and all run on the host where that is.</p>{/if}
-    <p class="muted">It lasts until the project's files are deployed again, which set it to what they say.</p>
+    {#if !bad && replicas > 1 && service.volumes.length > 0}<p>They share {service.volumes.length === 1 ? 'the volume' : 'the volumes'} <bdi>{service.volumes.join(', ')}</bdi>, so they all run on the same host.</p>{/if}
+    <p class="muted">The next deployment of the project restores the count in the Compose file.</p>
   </ConfirmDialog>
 {:else if asking === 'remove'}
   <ConfirmDialog title="Remove {fullName(service)}?" action="Remove 1 service" danger typed={fullName(service)} command={`muster services rm ${shellQuote(fullName(service))}`} act={remove} onclose={close}>
-    <p>{fullName(service)}: {count(service.replicas.length, 'replica')} {service.replicas.length === 1 ? 'is' : 'are'} stopped and removed. Its volumes stay. If the project's files still name it, the next deployment brings it back.</p>
+    <p>{fullName(service)}: {count(service.replicas.length, 'replica')} {service.replicas.length === 1 ? 'is' : 'are'} stopped and removed. Volumes are kept. The next deployment recreates the service if it is still in the Compose file.</p>
   </ConfirmDialog>
 {/if}
 

@@ -16,7 +16,7 @@ const answer = { value: deployment({ id: '12' }), etag: null, status: 201 };
 
 test('a viewer is told why nothing can be done', () => {
   session.user = { name: 'eve', role: 'viewer' };
-  render(ServiceActions, props).getByText(/This needs the role operator/);
+  render(ServiceActions, props).getByText(/Requires the operator role/);
 });
 
 test('scaling says what starts, and leads to its deployment', async () => {
@@ -25,9 +25,9 @@ test('scaling says what starts, and leads to its deployment', async () => {
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText, getByText } = render(ServiceActions, props);
   await fireEvent.click(getByRole('button', { name: 'Scale' }));
-  getByText('It has that many already.');
+  getByText('The replica count is unchanged.');
   await fireEvent.input(getByLabelText('Replicas'), { target: { value: '3' } });
-  getByText(/goes from 1 to 3 replicas: 2 replicas are started/);
+  getByText(/scales from 1 to 3 replicas: 2 replicas are started/);
   getByText('muster services scale shop/web=3');
   expect(getByRole('link', { name: 'Deploy' }).getAttribute('href')).toBe('/deploy?project=shop');
   await fireEvent.submit(getByRole('button', { name: 'Scale to 3 replicas', hidden: true }).closest('form')!);
@@ -47,12 +47,12 @@ test('going back says what is taken back; when nothing was to do, that is said',
   session.user = { name: 'olga', role: 'operator' };
   const back = vi.spyOn(services, 'rollBack').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const { getByRole, getByText, findByText } = render(ServiceActions, { ...props, back: release(1) });
-  getByText('This is taken back:');
+  getByText('Changes to revert:');
   getByText('muster services rollback shop/web --to 1');
   getByText('image nginx:1.22 → nginx:1.23');
   getByText('image nginx:1.21 → nginx:1.22');
   await fireEvent.submit(getByRole('button', { name: 'Roll 1 service back to release 1', hidden: true }).closest('form')!);
-  await findByText('Nothing was done: it runs release 1 already.');
+  await findByText('No changes: already on release 1.');
   expect(back).toHaveBeenCalledWith('shop', 'web', 1, '');
 });
 

@@ -19,7 +19,7 @@
   const COLUMNS = [
     { id: 'name', head: 'Service', least: 100 }, { id: 'state', head: 'State', least: 112 }, { id: 'ready', head: 'Ready', least: 72 },
     { id: 'image', head: 'Image', least: 200, fold: 1, label: '', class: 'mono' }, { id: 'release', head: 'Release', least: 72, fold: 3 },
-    { id: 'ports', head: 'Ports', least: 120, fold: 4 }, { id: 'hosts', head: 'Hosts', least: 110, fold: 2, label: 'On' }, { id: 'last', head: 'Last deployment', least: 160, fold: 5 },
+    { id: 'ports', head: 'Ports', least: 120, fold: 4 }, { id: 'hosts', head: 'Hosts', least: 110, fold: 2, label: 'Hosts' }, { id: 'last', head: 'Last deployment', least: 160, fold: 5 },
   ];
   const lastOf = (name: string): Deployment | undefined => deployments.find((one) => one.services.some((service) => service.name === name));
 </script>
@@ -35,7 +35,7 @@
   {:else if id === 'release'}{service.release ?? '–'}
   {:else if id === 'ports'}{#each service.ports as port (port)}<span class="one">{oneLine(port, 60)}</span>{:else}<span class="muted">none</span>{/each}
   {:else if id === 'hosts'}
-    {#each hostsOf(service) as host (host.name)}<span class="one"><a href={hostHref(host)}><bdi>{oneLine(host.name, 60)}</bdi></a>{#if !host.online}{' '}<StatusMark kind="host" word="offline" />{/if}</span>{:else}<span class="muted">nowhere</span>{/each}
+    {#each hostsOf(service) as host (host.name)}<span class="one"><a href={hostHref(host)}><bdi>{oneLine(host.name, 60)}</bdi></a>{#if !host.online}{' '}<StatusMark kind="host" word="offline" />{/if}</span>{:else}<span class="muted">none</span>{/each}
   {:else}
     {@const last = lastOf(service.name)}
     {#if last}<a href={deploymentHref(last.id)}>{last.id}</a> <span class="muted">{last.state}</span>, <Age time={last.created_at} />{:else}<span class="muted">none</span>{/if}

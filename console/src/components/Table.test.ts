@@ -31,6 +31,6 @@ test('without room a column folds below, with its head, and a row that has nothi
 
 test('an empty table says so over its whole width', () => {
   wide(600);
-  const { getByRole } = render(Table, { ...props, rows: [], none: 'There is none.' });
-  expect(getByRole('cell', { name: 'There is none.' }).getAttribute('colspan')).toBe('2');
+  const { getByRole } = render(Table, { ...props, rows: [], none: 'None yet' });
+  expect(getByRole('cell', { name: 'None yet' }).getAttribute('colspan')).toBe('2');
 });

@@ -18,7 +18,7 @@
   const shown = $derived(all ? items : items.slice(0, FEW));
 </script>
 
-<Fault what="What happened could not be read" error={list.error} />
+<Fault what="Could not load the timeline" error={list.error} />
 <ol>
   {#each shown as item, at (at)}
     {@const turn = turnOf(item)}

@@ -21,7 +21,7 @@
     try {
       made = await api.createToken(label.trim(), HOURS * 3600);
     } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'fault in the console', String(cause));
+      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
     }
     busy = false;
   }
@@ -29,18 +29,17 @@
 
 {#if made}
   <p>
-    Give the agent its token. It is shown only now{made.expires_at ? `, and enrols new agents until ${absolute(made.expires_at)}` : ''}; agents that it
-    enrolled stay until it is revoked.
+    Set the token on the agent. It is shown only once{made.expires_at ? `, and enrols new agents until ${absolute(made.expires_at)}` : ''}; enrolled agents keep access until it is revoked.
   </p>
   <CodeView text={tokenLines(made.token)} name="token" numbers={false} />
 {:else}
-  <p>Make an enrolment token. It enrols new agents for {HOURS} hours; agents that it enrolled stay until it is revoked.</p>
+  <p>Create an enrolment token. It enrols new agents for {HOURS} hours; enrolled agents keep access until it is revoked.</p>
   <form class="fields" onsubmit={make}>
     <label>Label <input class="field" bind:value={label} required maxlength="100" autocomplete="off" spellcheck="false" /></label>
-    <button type="submit" class="button" disabled={busy || label.trim() === ''}>Make a token</button>
+    <button type="submit" class="button" disabled={busy || label.trim() === ''}>Create token</button>
     <span class="muted">or run <code>muster tokens create {shellQuote(label.trim() || 'LABEL')} --expires {HOURS}h</code></span>
   </form>
-  {#if error}<Notice tone="bad" title="No token was made: {error.title}" raw={error.message} />{/if}
+  {#if error}<Notice tone="bad" title="Could not create the token: {error.title}" raw={error.message} />{/if}
 {/if}
 
 <style>

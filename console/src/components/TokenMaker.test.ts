@@ -9,7 +9,7 @@ test('a token is made for a day and shown with the line that uses it', async () 
   const create = vi.spyOn(api, 'createToken').mockResolvedValue(made);
   const { getByLabelText, getByRole, findByText } = render(TokenMaker);
   await fireEvent.input(getByLabelText('Label'), { target: { value: ' eu ' } });
-  await fireEvent.submit(getByRole('button', { name: 'Make a token' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Create token' }).closest('form')!);
   await findByText("export OPAMP_TOKEN='t'\\''ok'");
   expect(create).toHaveBeenCalledWith('eu', 86_400);
   vi.restoreAllMocks();
@@ -18,8 +18,8 @@ test('a token is made for a day and shown with the line that uses it', async () 
 test('a refusal names the reason', async () => {
   vi.spyOn(api, 'createToken').mockRejectedValue(new ApiError(403, 'refused', 'not an administrator'));
   const { getByRole, findByText } = render(TokenMaker);
-  await fireEvent.submit(getByRole('button', { name: 'Make a token' }).closest('form')!);
-  await findByText('No token was made: refused');
+  await fireEvent.submit(getByRole('button', { name: 'Create token' }).closest('form')!);
+  await findByText('Could not create the token: refused');
   await findByText('not an administrator');
   vi.restoreAllMocks();
 });

@@ -17,12 +17,12 @@
 </script>
 
 {#if use}
-  <span class="use" class:small class:old title={`${of}: ${use.room}${old ? ', as it was last' : ''}`}>
+  <span class="use" class:small class:old title={`${of}: ${use.room}${old ? ', last known' : ''}`}>
     <svg viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true"><rect width="100" height="8" class="ground" /><rect width={use.share * 100} height="8" class={use.share >= FULL ? 'full' : 'used'} /></svg>
     <span class="amount">{use.used}</span>
     <span class="muted room">{small ? use.free : use.room}</span>
   </span>
-{:else}<span class="muted">not known</span>{/if}
+{:else}<span class="muted">unknown</span>{/if}
 
 <style>
   .use { display: grid; grid-template-columns: 72px max-content minmax(0, 1fr); align-items: center; gap: 0 var(--u2); }

@@ -13,6 +13,6 @@ test('what is left is said beside the bar, and little of it has a colour of its 
 
 test('what is not known is not drawn', () => {
   const { container, getByText } = render(UseBar, { of: 'Memory', use: null });
-  getByText('not known');
+  getByText('unknown');
   expect(container.querySelector('svg')).toBeNull();
 });

@@ -14,7 +14,7 @@
   import Table from './Table.svelte';
 
   const COLUMNS = [
-    { id: 'name', head: 'Name', least: 90 }, { id: 'role', head: 'Role', least: 100 }, { id: 'made', head: 'Made', least: 88, fold: 2 }, { id: 'does', head: 'Actions', least: 250, fold: 1, label: '' },
+    { id: 'name', head: 'Name', least: 90 }, { id: 'role', head: 'Role', least: 100 }, { id: 'made', head: 'Created', least: 88, fold: 2 }, { id: 'does', head: 'Actions', least: 250, fold: 1, label: '' },
   ];
   /** Nobody locks himself out by a slip. */
   const isOwn = (user: User): boolean => user.name === session.user?.name;
@@ -27,10 +27,10 @@
   let error = $state.raw<ApiError | null>(null);
   let asking = $state.raw<{ what: 'disable' | 'enable' | 'reset' | 'delete'; user: User } | null>(null);
 
-  const why = $derived(/^[a-z0-9][a-z0-9._@-]{0,62}$/.test(name.trim()) ? null : name.trim() === '' ? 'It needs a name.' : 'A name is 1 to 63 of a-z, 0-9, ".", "_", "@" and "-".');
+  const why = $derived(/^[a-z0-9][a-z0-9._@-]{0,62}$/.test(name.trim()) ? null : name.trim() === '' ? 'Enter a name.' : 'Use 1 to 63 characters: a-z, 0-9, ".", "_", "@" and "-".');
 
   function keep(made: User): void {
-    if (made.password) secret = { title: `The password of ${made.name}`, text: made.password };
+    if (made.password) secret = { title: `Password for ${made.name}`, text: made.password };
     list.soon();
   }
 
@@ -60,10 +60,10 @@
     list.soon();
   }
   const words = (user: string) => ({
-    disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. API tokens that the user made stop working as well.', 'set --disable'],
+    disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working.', 'set --disable'],
     enable: [`Enable ${user}?`, 'Enable 1 user', 'The user can sign in again.', 'set --enable'],
-    reset: [`A new password for ${user}?`, 'Make a new password', 'The old password stops working at once and the user is signed out everywhere.', 'set --new-password'],
-    delete: [`Delete ${user}?`, 'Delete 1 user', 'The user is signed out everywhere. What was done under this name stays in the activity. This cannot be undone.', 'rm'],
+    reset: [`Reset the password of ${user}?`, 'Reset password', 'The old password stops working at once and the user is signed out everywhere.', 'set --new-password'],
+    delete: [`Delete ${user}?`, 'Delete 1 user', 'The user is signed out everywhere. Their audit log entries are kept. This cannot be undone.', 'rm'],
   }) as const;
 </script>
 
@@ -79,14 +79,14 @@
       <button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>New password</button>
       <button type="button" class="button plain" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: user.disabled ? 'enable' : 'disable', user })}>{user.disabled ? 'Enable' : 'Disable'}</button>
       <button type="button" class="button plain danger" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: 'delete', user })}>Delete</button>
-      {#if isOwn(user)}<span class="own muted small" id={own}>another admin can do that to you</span>{/if}
+      {#if isOwn(user)}<span class="own muted small" id={own}>only another admin can change your account</span>{/if}
     </div>
   {/if}
 {/snippet}
 
 {#if secret}<Secret title={secret.title} text={secret.text} name="password" onclose={() => (secret = null)} />{/if}
-<Fault what="It was not done" {error} />
-<Fault what="The users could not be read" error={list.error} />
+<Fault what="Action failed" {error} />
+<Fault what="Could not load users" error={list.error} />
 {#if list.value}
   <Table caption="Users" columns={COLUMNS} rows={list.value.items} key={(user) => user.name} {cell} />
 {/if}
@@ -95,7 +95,7 @@
   <label>Role <select class="field" bind:value={role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
   <ActButton submit {why}>Add a user</ActButton>
 </form>
-<p class="muted small">{role}: {ROLE_WORDS[role]}. A password is made for the new user and shown once.</p>
+<p class="muted small">{role}: {ROLE_WORDS[role]}. A password is generated and shown once.</p>
 
 {#if asking}
   {@const [title, action, text, flag] = words(asking.user.name)[asking.what]}

@@ -27,7 +27,7 @@ test('on an own account nothing is offered that locks one out, and it is said wh
   const { findAllByRole, getByText, getByRole } = render(UserList);
   const [own, other] = (await findAllByRole('button', { name: 'Delete' })) as HTMLButtonElement[];
   expect([own?.disabled, other?.disabled]).toEqual([true, false]);
-  expect(own?.getAttribute('aria-describedby')).toBe(getByText('another admin can do that to you').id);
+  expect(own?.getAttribute('aria-describedby')).toBe(getByText('only another admin can change your account').id);
   await fireEvent.click(other!);
   getByText('muster users rm eve');
   getByRole('heading', { name: 'Delete eve?', hidden: true });
@@ -38,5 +38,5 @@ test('the last admin stays, and it is said why', async () => {
   vi.spyOn(access, 'changeUser').mockRejectedValue(new ApiError(409, 'the last admin', 'there must be one'));
   const { findByLabelText, findByText } = render(UserList);
   await fireEvent.change(await findByLabelText('Role of olga'), { target: { value: 'viewer' } });
-  await findByText('It was not done: the last admin');
+  await findByText('Action failed: the last admin');
 });

@@ -45,31 +45,31 @@
 
 {#if variables.length > 0}
   <fieldset>
-    <legend>{count(variables.length, 'variable')} that the file uses</legend>
+    <legend>{count(variables.length, 'variable')} used in the file</legend>
     {#each variables as name (name)}
       <label for="{id}-{name}"><code>{name}</code>{#if missing.variables.includes(name)}{' '}<span class="missing small">not set</span>{/if}</label>
       <input class="field" id="{id}-{name}" value={given.variables[name] ?? ''} autocomplete="off" spellcheck="false" oninput={(event) => onchange({ ...given, variables: { ...given.variables, [name]: event.currentTarget.value } })} />
     {/each}
-    <p class="muted small">Values are kept on this page only. One that is left empty is not sent.</p>
+    <p class="muted small">Values are kept on this page only. Empty values are not sent.</p>
   </fieldset>
 {/if}
 {#if files.length > 0}
   <fieldset>
-    <legend>{count(files.length, 'file')} that the Compose file names</legend>
+    <legend>{count(files.length, 'file')} referenced by the Compose file</legend>
     {#each files as path, at (path)}
-      <label for="{id}-file-{at}"><code>{oneLine(path, 120)}</code>{#if missing.files.includes(path)}{' '}<span class="missing small">not given</span>{:else}{' '}<span class="muted small">{number(given.files[path]?.length ?? 0)} bytes</span>{/if}</label>
+      <label for="{id}-file-{at}"><code>{oneLine(path, 120)}</code>{#if missing.files.includes(path)}{' '}<span class="missing small">missing</span>{:else}{' '}<span class="muted small">{number(given.files[path]?.length ?? 0)} bytes</span>{/if}</label>
       <input type="file" id="{id}-file-{at}" onchange={(event) => choose(path, event.currentTarget)} />
     {/each}
   </fieldset>
 {/if}
 {#each missing.secrets as name (name)}
   <form onsubmit={(event) => set(event, name)}>
-    <label for="{id}-secret-{name}">The secret <code>{name}</code> of {project} is <span class="missing">not set</span>. Its content</label>
+    <label for="{id}-secret-{name}">The secret <code>{name}</code> of {project} is <span class="missing">not set</span>. Value</label>
     <input class="field" type="password" id="{id}-secret-{name}" bind:value={contents[name]} autocomplete="new-password" />
-    <ActButton submit why={session.whyNot('operator') ?? (contents[name] ? null : 'Type its content.')}>Set 1 secret</ActButton>
+    <ActButton submit why={session.whyNot('operator') ?? (contents[name] ? null : 'Enter a value.')}>Set 1 secret</ActButton>
   </form>
 {/each}
-<Fault what="It was not set" {error} />
+<Fault what="Could not save" {error} />
 
 <style>
   fieldset, form { display: grid; grid-template-columns: minmax(0, max-content) minmax(0, 1fr); align-items: center; gap: var(--u1) var(--u3); margin: 0; padding: 0; border: 0; font-size: var(--size); }

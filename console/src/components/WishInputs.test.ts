@@ -15,8 +15,8 @@ const props = { project: 'shop', variables: ['TAG', 'PORT'], missing, given: { v
 test('a variable is marked while it is missing, and its value is handed on', async () => {
   const onchange = vi.fn();
   const { getByLabelText, getByText } = render(WishInputs, { ...props, onchange });
-  getByText('2 variables that the file uses');
-  getByText('not given');
+  getByText('2 variables used in the file');
+  getByText('missing');
   await fireEvent.input(getByLabelText(/^TAG\s+not set/), { target: { value: '2' } });
   expect(onchange).toHaveBeenCalledWith({ variables: { TAG: '2' }, files: {} });
 });

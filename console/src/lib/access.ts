@@ -41,9 +41,9 @@ export interface EnrolToken {
 export const ROLES: Role[] = ['viewer', 'operator', 'admin'];
 /** What each role may do, for the forms that give one. */
 export const ROLE_WORDS: Record<Role, string> = {
-  viewer: 'sees everything, changes nothing',
-  operator: 'sees everything and changes configurations, assignments, hosts, services, labels and enrolment',
-  admin: 'does all of that, and manages users, the tokens of others and the export of the activity',
+  viewer: 'read-only access',
+  operator: 'read access, and manages configurations, assignments, hosts, services, labels and enrolment',
+  admin: 'operator access, and manages users, all tokens and audit log exports',
 };
 export const LEAST_PASSWORD = 12;
 

@@ -25,12 +25,12 @@ export const COLUMNS: Column[] = [
   { id: 'revision', head: 'Revision', sort: null, least: 120, fold: 8, text: revisionText },
   { id: 'reason', head: 'Reason', sort: null, least: 200, fold: 9, text: (agent) => agent.config?.reason ?? '' },
   { id: 'namespace', head: 'Namespace', sort: null, least: 112, fold: 10, text: (agent) => agent.namespace ?? '' },
-  { id: 'os', head: 'System', sort: null, least: 96, fold: 11, text: (agent) => agent.os ?? '' },
+  { id: 'os', head: 'OS', sort: null, least: 96, fold: 11, text: (agent) => agent.os ?? '' },
   { id: 'transport', head: 'Transport', sort: null, least: 96, fold: 12, text: (agent) => agent.transport ?? '' },
   { id: 'address', head: 'Address', sort: null, least: 160, fold: 13, text: (agent) => agent.peer_address ?? '' },
   { id: 'connected_since', head: 'Connected', sort: 'connected_since', least: 96, fold: 14, text: (agent) => agent.connected_since ?? '' },
   { id: 'last_seen', head: 'Last seen', sort: 'last_seen', least: 80, fold: 1, text: (agent) => agent.last_seen ?? '' },
-  { id: 'id', head: 'Instance id', sort: null, least: 270, fold: 15, text: (agent) => agent.instance_uid },
+  { id: 'id', head: 'Instance ID', sort: null, least: 270, fold: 15, text: (agent) => agent.instance_uid },
 ];
 
 export const DEFAULT_COLUMNS = ['state', 'name', 'version', 'host', 'labels', 'health', 'config', 'last_seen'];

@@ -75,7 +75,7 @@ test('a complaint is cleared by the next good answer', async () => {
 });
 
 test('a question that cannot be read leaves no rows of an older one; a server that is away does', async () => {
-  const errors = [null, new ApiError(0, 'the server does not answer', ''), new ApiError(400, 'bad selector', 'column 3: expected a value', 'selector')];
+  const errors = [null, new ApiError(0, 'server unreachable', ''), new ApiError(400, 'bad selector', 'column 3: expected a value', 'selector')];
   const list = new AgentList({ agents: async () => {
     const error = errors.shift();
     if (error) throw error;

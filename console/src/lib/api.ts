@@ -181,7 +181,7 @@ export class ApiError extends Error {
 
 /** Whatever was thrown, as the one error that pages show. */
 export function asApiError(cause: unknown): ApiError {
-  return cause instanceof ApiError ? cause : new ApiError(0, 'fault in the console', String(cause));
+  return cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
 }
 
 type Fetch = (input: string, init?: RequestInit) => Promise<Response>;
@@ -295,7 +295,7 @@ export class Api {
     try {
       return { ...tagged, value: (await answer.json()) as T };
     } catch {
-      throw new ApiError(answer.status, 'unreadable answer', `the answer to ${method} ${this.base}${path} is not JSON`);
+      throw new ApiError(answer.status, 'invalid response', `the response to ${method} ${this.base}${path} is not JSON`);
     }
   }
 
@@ -304,7 +304,7 @@ export class Api {
       return await this.#fetch(this.base + path, init);
     } catch (cause) {
       if (init.signal?.aborted) throw cause;
-      throw new ApiError(0, 'no answer', 'the server does not answer; is it running, and is the network up?');
+      throw new ApiError(0, 'no answer', 'server unreachable; check that it is running and the network is up');
     }
   }
 

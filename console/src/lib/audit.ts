@@ -35,14 +35,14 @@ export function objectHref(object: string): string | null {
 
 /** What was done, as people say it, with what comes after the object where that is parted. The API's word is shown beside. */
 const DONE: Record<string, string> = {
-  'agent.forget': 'forgot', 'agent.label': 'labelled', 'agent.pin': 'pinned', 'agent.unpin': 'let go', 'api-token.create': 'made', 'api-token.revoke': 'revoked',
-  'assignment.abort': 'aborted the rollout of', 'assignment.change': 'changed', 'assignment.clear': 'began to take away', 'assignment.cleared': 'took away', 'assignment.create': 'made',
-  'assignment.delete': 'deleted', 'assignment.done': 'ended the rollout of', 'assignment.pause': 'paused', 'assignment.release': 'released a batch of', 'assignment.resume': 'resumed',
-  'assignment.set-revision': 'rolled out another revision by', 'config.create': 'made', 'config.delete': 'deleted', 'config.describe': 'described', 'config.import': 'took over from an agent',
-  'config.revise': 'saved a revision of', 'deployment.abort': 'aborted', 'deployment.done': 'finished', 'deployment.fail': 'began to take back', 'deployment.rolled-back': 'took back', 'host.change': 'changed', 'host.join': 'took in', 'host.remove': 'removed', 'join-token.create': 'made',
+  'agent.forget': 'forgot', 'agent.label': 'labelled', 'agent.pin': 'pinned', 'agent.unpin': 'unpinned', 'api-token.create': 'created', 'api-token.revoke': 'revoked',
+  'assignment.abort': 'aborted the rollout of', 'assignment.change': 'changed', 'assignment.clear': 'started clearing', 'assignment.cleared': 'cleared', 'assignment.create': 'created',
+  'assignment.delete': 'deleted', 'assignment.done': 'finished the rollout of', 'assignment.pause': 'paused', 'assignment.release': 'released a batch of', 'assignment.resume': 'resumed',
+  'assignment.set-revision': 'started a rollout of', 'config.create': 'created', 'config.delete': 'deleted', 'config.describe': 'described', 'config.import': 'imported',
+  'config.revise': 'saved a revision of', 'deployment.abort': 'aborted', 'deployment.done': 'finished', 'deployment.fail': 'started rolling back', 'deployment.rolled-back': 'rolled back', 'host.change': 'changed', 'host.join': 'registered', 'host.remove': 'removed', 'join-token.create': 'created',
   'join-token.revoke': 'revoked', 'label.change': 'changed the labels of', 'project.deploy': 'deployed', 'project.remove': 'removed', 'registry.remove': 'removed', 'registry.set': 'set',
   'secret.remove': 'removed', 'secret.set': 'set', 'service.remove': 'removed', 'service.rollback': 'rolled back', 'service.scale': 'scaled', 'session.begin': 'signed in', 'session.end': 'signed out',
-  'token.create': 'made', 'token.revoke': 'revoked', 'user.change': 'changed', 'user.change-password': 'changed the password of', 'user.create': 'added', 'user.delete': 'deleted',
+  'token.create': 'created', 'token.revoke': 'revoked', 'user.change': 'changed', 'user.change-password': 'changed the password of', 'user.create': 'added', 'user.delete': 'deleted',
   'user.reset-login': 'reset the login of', 'view.create': 'saved', 'view.delete': 'deleted',
 };
 

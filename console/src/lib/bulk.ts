@@ -42,8 +42,8 @@ export function readLabels(text: string): { labels: Record<string, string>; faul
   for (const line of text.split('\n').map((one) => one.trim()).filter(Boolean)) {
     const at = line.indexOf('=');
     const [key, value] = at < 0 ? [line, ''] : [line.slice(0, at).trim(), line.slice(at + 1).trim()];
-    if (at < 0) return { labels, fault: `“${line}” has no “=”.` };
-    if (!KEY.test(key)) return { labels, fault: `“${key}” is no good key: letters, digits, “.”, “_”, “/” and “-”, at most 63.` };
+    if (at < 0) return { labels, fault: `“${line}” is missing “=”.` };
+    if (!KEY.test(key)) return { labels, fault: `Invalid key “${key}”: use up to 63 letters, digits, “.”, “_”, “/” and “-”.` };
     if (new TextEncoder().encode(value).length > 63) return { labels, fault: `The value of “${key}” is longer than 63 bytes.` };
     labels[key] = value;
   }

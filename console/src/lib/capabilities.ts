@@ -19,22 +19,22 @@ interface Row {
 }
 
 const ROWS: Row[] = [
-  { name: 'ReportsStatus', words: 'Reports its status', missing: 'Every agent must announce this; its client library leaves the bit out. Muster takes its reports all the same.' },
-  { name: 'ReportsHealth', words: 'Says whether it works', missing: 'Its health stays unknown here until its client reports it.' },
-  { name: 'ReportsEffectiveConfig', words: 'Shows the configuration it runs', missing: 'Its client does not send the effective configuration.' },
-  { name: 'AcceptsRemoteConfig', words: 'Takes a configuration from a server', missing: 'Its client does not accept a configuration from a server. Switch remote configuration on in its OpAMP client.' },
-  { name: 'ReportsRemoteConfig', words: 'Says whether a configuration took', missing: 'Whether an offered configuration was applied would not be known.' },
-  { name: 'AcceptsRestartCommand', words: 'Can be restarted by a server', missing: 'Restart it on its own machine.' },
-  { name: 'AcceptsOpAMPConnectionSettings', words: 'Can be given a new credential or address', missing: 'It keeps the credential it enrolled with. Change that in its own configuration.' },
-  { name: 'AcceptsOtherConnectionSettings', words: 'Takes settings for other destinations', missing: 'Its other destinations are set in its own configuration.' },
-  { name: 'ReportsConnectionSettingsStatus', words: 'Says whether connection settings took', missing: 'Whether offered settings were applied is seen only when it connects with them.' },
-  { name: 'AcceptsPackages', words: 'Installs packages that a server offers', missing: 'Install and upgrade it with the means of its machine.' },
-  { name: 'ReportsPackageStatuses', words: 'Says which packages it has', missing: 'Its packages are not known here.' },
-  { name: 'ReportsAvailableComponents', words: 'Lists the components it was built with', missing: 'What it was built with is not known here.' },
-  { name: 'ReportsHeartbeat', words: 'Sends a heartbeat', missing: 'Over WebSocket it is judged by ping instead; over HTTP by its polls.' },
-  { name: 'ReportsOwnMetrics', words: 'Sends its own metrics where told', missing: 'Set the destination of its own metrics in its configuration.' },
-  { name: 'ReportsOwnTraces', words: 'Sends its own traces where told', missing: 'Set the destination of its own traces in its configuration.' },
-  { name: 'ReportsOwnLogs', words: 'Sends its own logs where told', missing: 'Set the destination of its own logs in its configuration.' },
+  { name: 'ReportsStatus', words: 'Reports status', missing: 'This capability is required, but the client library omits it. Muster still accepts its reports.' },
+  { name: 'ReportsHealth', words: 'Reports health', missing: 'Its health stays unknown here until its client reports it.' },
+  { name: 'ReportsEffectiveConfig', words: 'Reports effective configuration', missing: 'Its client does not send the effective configuration.' },
+  { name: 'AcceptsRemoteConfig', words: 'Accepts remote configuration', missing: 'Enable remote configuration in the OpAMP client of this agent.' },
+  { name: 'ReportsRemoteConfig', words: 'Reports remote configuration status', missing: 'Muster cannot confirm that a configuration was applied.' },
+  { name: 'AcceptsRestartCommand', words: 'Accepts restart commands', missing: 'Restart it on its own machine.' },
+  { name: 'AcceptsOpAMPConnectionSettings', words: 'Accepts OpAMP connection settings', missing: 'It keeps the credential it enrolled with. Change that in its own configuration.' },
+  { name: 'AcceptsOtherConnectionSettings', words: 'Accepts other connection settings', missing: 'Its other destinations are set in its own configuration.' },
+  { name: 'ReportsConnectionSettingsStatus', words: 'Reports connection settings status', missing: 'New settings are confirmed only when the agent connects with them.' },
+  { name: 'AcceptsPackages', words: 'Accepts packages', missing: 'Install and upgrade it locally.' },
+  { name: 'ReportsPackageStatuses', words: 'Reports package statuses', missing: 'Installed packages are unknown.' },
+  { name: 'ReportsAvailableComponents', words: 'Reports available components', missing: 'Available components are unknown.' },
+  { name: 'ReportsHeartbeat', words: 'Sends heartbeats', missing: 'Liveness is based on WebSocket pings or HTTP polls instead.' },
+  { name: 'ReportsOwnMetrics', words: 'Reports its own metrics', missing: 'Set the destination of its own metrics in its configuration.' },
+  { name: 'ReportsOwnTraces', words: 'Reports its own traces', missing: 'Set the destination of its own traces in its configuration.' },
+  { name: 'ReportsOwnLogs', words: 'Reports its own logs', missing: 'Set the destination of its own logs in its configuration.' },
 ];
 
 const EXTENSION =

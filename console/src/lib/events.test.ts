@@ -19,7 +19,7 @@ test('a stream without any sign of life is given up', async () => {
   vi.useFakeTimers();
   const body = new ReadableStream<Uint8Array>({});
   const reading = readEvents(body, 1000, () => {});
-  const failed = expect(reading).rejects.toThrow('went quiet');
+  const failed = expect(reading).rejects.toThrow('timed out');
   await vi.advanceTimersByTimeAsync(1001);
   await failed;
   vi.useRealTimers();

@@ -61,7 +61,7 @@ export async function readEvents(
 /** What the promise gives, unless it takes too long. */
 export function withinTime<T>(promise: Promise<T>, ms: number): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(new Error('the stream went quiet')), ms);
+    const timer = setTimeout(() => reject(new Error('event stream timed out')), ms);
     promise.then(resolve, reject).finally(() => clearTimeout(timer));
   });
 }

@@ -15,5 +15,5 @@ test('a message is told by the parts that are its own', () => {
   expect(partsOf(message)).toBe('a heartbeat');
   expect(partsOf({ ...message, direction: 'to agent' })).toBe('an acknowledgement');
   expect(partsOf({ ...message, body: { ...message.body, health: {}, effective_config: {} } })).toBe('health, effective_config');
-  expect(partsOf({ ...message, body: null })).toBe('too long to be kept');
+  expect(partsOf({ ...message, body: null })).toBe('too large to capture');
 });

@@ -29,12 +29,12 @@ export const history = {
 };
 
 const TURNS: Record<string, string> = {
-  'agent.first-seen': 'was seen for the first time',
+  'agent.first-seen': 'was first seen',
   'agent.enrolled': 'was enrolled',
   'agent.connected': 'connected',
-  'agent.disconnected': 'is gone',
+  'agent.disconnected': 'disconnected',
   'agent.health': 'reported its health',
-  'agent.released': 'had its turn in a rollout',
+  'agent.released': 'was released in a rollout batch',
 };
 
 /** What the agent itself did in words; null for an action of somebody else. */
@@ -47,7 +47,7 @@ const USUAL = ['instance_uid', 'sequence_num', 'capabilities'];
 
 /** The parts that a message has beside the usual ones. */
 export function partsOf(message: AgentMessage): string {
-  if (message.body === null) return 'too long to be kept';
+  if (message.body === null) return 'too large to capture';
   const parts = Object.keys(message.body).filter((name) => !USUAL.includes(name));
   return parts.length > 0 ? parts.join(', ') : message.direction === 'from agent' ? 'a heartbeat' : 'an acknowledgement';
 }

@@ -5,37 +5,37 @@ import { shellQuote } from './shell';
 import { bytes, count, number, oneLine } from './text';
 import { span } from './time';
 
-/** "2 of 3 hosts are online; 1 needs you." */
+/** "2 of 3 hosts are online; 1 needs attention." */
 export function hostsSentence(hosts: Host[]): string {
-  if (hosts.length === 0) return 'No machine is a host yet.';
+  if (hosts.length === 0) return 'No hosts yet';
   const online = hosts.filter((host) => host.state === 'online').length;
   const ill = hosts.filter((host) => host.problems.length > 0).length;
-  const needs = ill === 0 ? 'none needs you' : `${number(ill)} ${ill === 1 ? 'needs' : 'need'} you`;
+  const needs = ill === 0 ? 'no problems' : `${number(ill)} ${ill === 1 ? 'needs' : 'need'} attention`;
   const joining = hosts.filter((host) => host.state === 'joining').length;
   const more = joining === 0 ? '' : `, ${number(joining)} ${joining === 1 ? 'is' : 'are'} joining`;
-  if (hosts.length === 1) return `The one host is ${hosts[0]?.state}; ${ill === 0 ? 'nothing is wrong with it' : 'it needs you'}.`;
+  if (hosts.length === 1) return `1 host is ${hosts[0]?.state}; ${ill === 0 ? 'no problems' : 'it needs attention'}.`;
   return online === hosts.length ? `All ${count(online, 'host')} are online; ${needs}.` : `${number(online)} of ${count(hosts.length, 'host')} ${online === 1 ? 'is' : 'are'} online${more}; ${needs}.`;
 }
 
 /** What is wrong with a host. That it has not applied what it was told is, when it has a reason for it. */
 export function problemsOf(host: Host): string[] {
   const lags = host.problems.length > 0 && host.state === 'online' && !host.in_sync;
-  return lags ? [...host.problems, 'it has not applied what it was told last'] : host.problems;
+  return lags ? [...host.problems, 'desired state not applied yet'] : host.problems;
 }
 
 /** "Online for 3 h; 2 of 3 replicas ready; 1 thing is wrong." `illAgents`: agents on its machine that say that they do not work. */
 export function hostSentence(host: Host, now: number, illAgents = 0): string {
   const since = host.since ? Date.parse(host.since) : NaN;
-  const how = host.state === 'online' ? 'Online' : host.since ? 'Offline' : host.state === 'joining' ? 'It has joined and has not connected yet' : 'It has never connected';
+  const how = host.state === 'online' ? 'Online' : host.since ? 'Offline' : host.state === 'joining' ? 'Joined but not connected yet' : 'Never connected';
   const state = Number.isNaN(since) ? how : `${how} for ${span(now - since)}`;
   const agents = illAgents === 0 ? '' : `${count(illAgents, 'agent')} on it ${illAgents === 1 ? 'is' : 'are'} unhealthy`;
   const wrongs = problemsOf(host).length;
-  const wrong = wrongs > 0 ? `${count(wrongs, 'thing')} ${wrongs === 1 ? 'is' : 'are'} wrong` : agents ? '' : 'nothing is wrong there';
+  const wrong = wrongs > 0 ? count(wrongs, 'problem') : agents ? '' : 'no problems';
   return `${[state, replicasWords(host), wrong, agents].filter(Boolean).join('; ')}.`;
 }
 
 export function replicasWords(host: Host): string {
-  if (host.replicas === 0) return 'no replica is meant to run there';
+  if (host.replicas === 0) return 'no replicas scheduled';
   const of = `${number(host.ready)} of ${count(host.replicas, 'replica')}`;
   // How those are that are on a host that is away is not known.
   return host.state === 'offline' && host.ready === 0 ? `${count(host.replicas, 'replica')} stranded` : `${of} ready`;
@@ -68,7 +68,7 @@ const percent = (share: number): string => `${Math.round(share * 100)} %`;
 export function cpuUse(host: Host): Use | null {
   if (host.cpu_used === null) return null;
   const free = (1 - host.cpu_used) * host.cpus;
-  return { share: host.cpu_used, used: percent(host.cpu_used), free: `${free.toFixed(1)} of ${number(host.cpus)} free`, room: `${free.toFixed(1)} of ${count(host.cpus, 'processor')} free` };
+  return { share: host.cpu_used, used: percent(host.cpu_used), free: `${free.toFixed(1)} of ${number(host.cpus)} free`, room: `${free.toFixed(1)} of ${count(host.cpus, 'CPU')} free` };
 }
 export const memoryUse = (host: Host): Use | null => useOf(host.memory_available_bytes, host.memory_bytes);
 export const diskUse = (host: Host): Use | null => useOf(host.disk_free_bytes, host.disk_total_bytes);
@@ -91,22 +91,22 @@ export interface Step {
 
 /** What happens to a machine that becomes a host; the first three as the command line shows them. */
 export function steps(host: Host | null): Step[] {
-  if (!host) return ['the machine joins', 'its agent connects', 'its container engine answers', 'it has applied what it was told'].map((text) => ({ done: false, text }));
+  if (!host) return ['machine joined', 'agent connected', 'container engine available', 'desired state applied'].map((text) => ({ done: false, text }));
   const online = host.state === 'online';
   const engine = online && host.engine !== null;
-  const none = online ? ': none does yet, install Docker or start it' : '';
+  const none = online ? ' not detected, install or start Docker' : '';
   return [
     { done: true, text: `joined as ${oneLine(host.name)}` },
-    { done: online, text: online ? `connected from ${oneLine(host.address ?? '–')}, agent ${oneLine(host.agent_version)}` : 'its agent connects; without systemd, run there what joining printed' },
-    { done: engine, text: engine ? `engine ${oneLine(host.engine ?? '')} answers` : `its container engine answers${none}` },
-    { done: engine && host.in_sync, text: 'it has applied what it was told' },
+    { done: online, text: online ? `connected from ${oneLine(host.address ?? '–')}, agent ${oneLine(host.agent_version)}` : 'agent connected; without systemd, run the command printed after joining' },
+    { done: engine, text: engine ? `engine ${oneLine(host.engine ?? '')} available` : `container engine${none || ' available'}` },
+    { done: engine && host.in_sync, text: 'desired state applied' },
   ];
 }
 
 /** For whom a token is. */
 export function tokenFor(token: JoinToken): string {
-  if (token.for_host) return `in place of ${token.for_host}`;
-  return token.host_name || 'any machine, called as it is';
+  if (token.for_host) return `replacement for ${token.for_host}`;
+  return token.host_name || 'any machine, named by hostname';
 }
 
 export const LIFETIMES = [
@@ -134,8 +134,8 @@ export function agentsSelector(host: Pick<Host, 'machine_id'>): string {
 /** Why it cannot be removed; null when it can. */
 export function whyNotRemove(host: Host): string | null {
   if (host.replicas === 0) return null;
-  if (host.replicas === 1) return '1 replica is meant to run here: remove its service, or cordon the host and deploy it elsewhere.';
-  return `${count(host.replicas, 'replica')} are meant to run here: remove their services, or cordon the host and deploy them elsewhere.`;
+  if (host.replicas === 1) return '1 replica is scheduled here: remove its service, or cordon the host and deploy it elsewhere.';
+  return `${count(host.replicas, 'replica')} are scheduled here: remove their services, or cordon the host and deploy them elsewhere.`;
 }
 
 /** The command that makes the same change to a host as it is. */

@@ -54,7 +54,7 @@ test('a stream that breaks is said to be lost, comes back, and repeats nothing',
   await passed(0);
   streams.say('a', 1);
   await passed(200);
-  streams.refuse = new ApiError(0, 'no answer', 'the server does not answer');
+  streams.refuse = new ApiError(0, 'no answer', 'server unreachable');
   streams.open[0]?.error(new Error('cut'));
   await passed(100);
   expect([follower.status, follower.lostAt !== null]).toEqual(['lost', true]);

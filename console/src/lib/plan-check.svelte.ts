@@ -16,7 +16,7 @@ export class PlanCheck {
     this.#ask = ask;
   }
 
-  soon(project: string, text: string, given: Given, force: boolean): void {
+  soon(project: string, text: string, given: Given, force: boolean, allowHostAccess = false): void {
     const turn = ++this.#turn;
     clearTimeout(this.#timer);
     if (text.trim() === '' || project === '') {
@@ -25,7 +25,7 @@ export class PlanCheck {
       return;
     }
     this.state = 'checking';
-    this.#timer = setTimeout(() => void this.#run(turn, project, text, given, force), PAUSE_MS);
+    this.#timer = setTimeout(() => void this.#run(turn, project, text, given, force, allowHostAccess), PAUSE_MS);
   }
 
   end(): void {
@@ -33,8 +33,8 @@ export class PlanCheck {
     clearTimeout(this.#timer);
   }
 
-  async #run(turn: number, project: string, text: string, given: Given, force: boolean): Promise<void> {
-    const outlook = await this.#ask(project, wishOf(text, given, '', force)).then(outlookOf, outlookOfError);
+  async #run(turn: number, project: string, text: string, given: Given, force: boolean, allowHostAccess: boolean): Promise<void> {
+    const outlook = await this.#ask(project, wishOf(text, given, '', force, allowHostAccess)).then(outlookOf, outlookOfError);
     if (turn !== this.#turn) return;
     this.outlook = outlook;
     this.state = outlook.error ? 'unchecked' : 'checked';

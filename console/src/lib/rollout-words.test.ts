@@ -6,11 +6,11 @@ import { assignmentMark, assignmentSentence, assignmentsSentence, batchPlace, ba
 const progress = (over = {}) => ({ ...assignment().progress, ...over });
 
 test('a rollout says who has it and what became of the others', () => {
-  expect(assignmentSentence(assignment())).toBe('web revision 3 is being rolled out. 12 of 38 agents have it, 3 apply it now, 1 failed, 22 wait.');
+  expect(assignmentSentence(assignment())).toBe('web revision 3 is being rolled out. 12 of 38 agents applied, 3 applying, 1 failed, 22 waiting.');
   expect(assignmentSentence(assignment({ state: 'paused' }))).toMatch(/^The rollout of web revision 3 is paused\. /);
   const one = progress({ matched: 1, eligible: 1, applied: 1, applying: 0, failed: 0, waiting: 0 });
-  expect(assignmentSentence(assignment({ state: 'done', progress: one }))).toBe('web revision 3 is assigned. 1 of 1 agent has it.');
-  expect(progressWords(assignment({ progress: progress({ eligible: 0 }) }))).toBe('No agent that matches can be given it now.');
+  expect(assignmentSentence(assignment({ state: 'done', progress: one }))).toBe('web revision 3 is assigned. 1 of 1 agent applied.');
+  expect(progressWords(assignment({ progress: progress({ eligible: 0 }) }))).toBe('No eligible agents.');
 });
 
 test('the parts of the bar are the words of the states', () => {
@@ -27,7 +27,7 @@ test('batches are counted in agents, at least one at a time', () => {
 test('one agent is not counted in broken grammar, and who has failed is said', () => {
   const of = (over: object) => progressWords(assignment({ progress: { ...progress(), eligible: 1, applied: 0, applying: 0, failed: 0, offline: 0, waiting: 0, ...over } }));
   expect([of({ failed: 1 }), of({ applying: 1 }), of({ offline: 1 }), of({ waiting: 1 }), of({ applied: 1 })]).toEqual([
-    'Its one agent failed.', 'Its one agent applies it now.', 'Its one agent is offline.', 'Its one agent waits.', '1 of 1 agent has it.',
+    'Its only agent failed.', 'Its only agent is applying it.', 'Its only agent is offline.', 'Its only agent is waiting.', '1 of 1 agent applied.',
   ]);
 });
 
@@ -35,8 +35,8 @@ test('an assignment that is done with failures does not look as if all were well
   const done = assignment({ state: 'done' });
   expect(assignmentMark(done)).toMatchObject({ word: 'done, 1 failed', tone: 'bad', shape: 'cross' });
   expect(assignmentMark({ ...done, progress: progress({ failed: 0 }) })).toMatchObject({ word: 'done', tone: 'ok' });
-  expect(assignmentsSentence([done, assignment(), assignment({ state: 'paused' })], 3)).toBe('3 assignments: 1 rolling, 1 paused and waiting for somebody, 2 with agents that failed.');
-  expect(assignmentsSentence([{ ...done, progress: progress({ failed: 0 }) }], 1)).toBe('1 assignment, none on its way.');
+  expect(assignmentsSentence([done, assignment(), assignment({ state: 'paused' })], 3)).toBe('3 assignments: 1 rolling, 1 paused, 2 with failed agents.');
+  expect(assignmentsSentence([{ ...done, progress: progress({ failed: 0 }) }], 1)).toBe('1 assignment, no rollouts in progress.');
 });
 
 test('the way back is what everybody had, else the revision before, else none', () => {
@@ -50,8 +50,8 @@ test('the way back is what everybody had, else the revision before, else none', 
 test('a pause says since when, why, and which agent on which host', () => {
   const at = Date.parse('2026-11-30T03:14:20.000Z');
   const paused = (pause: object) => assignment({ state: 'paused', pause: { kind: 'failed', agent: 'u', text: 't', ...pause } });
-  expect(pauseTitle(paused({}), at)).toBe('Paused by itself 20 s ago: 1 agent failed.');
-  expect(pauseTitle(paused({ kind: 'health lost' }), at)).toBe('Paused by itself 20 s ago: an agent is not healthy any more.');
+  expect(pauseTitle(paused({}), at)).toBe('Paused automatically 20 s ago: 1 agent failed.');
+  expect(pauseTitle(paused({ kind: 'health lost' }), at)).toBe('Paused automatically 20 s ago: an agent became unhealthy.');
   expect(pauseTitle(paused({ kind: 'operator', agent: null }), at)).toBe('Paused by an operator 20 s ago.');
   expect(pausedAt({ kind: 'failed', agent: 'u', text: 't', agent_name: 'otelcol', host: 'edge-08' })).toBe('otelcol on edge-08');
   expect(pausedAt({ kind: 'failed', agent: 'u', text: 't' })).toBe('that agent');
@@ -61,11 +61,11 @@ test('batches are told by their place while they go out', () => {
   expect(batchPlace(assignment())).toBe('batch 4 of 10');
   expect(batchPlace(assignment({ state: 'done' }))).toBeNull();
   expect(batchPlace(assignment({ batch_percent: 100 }))).toBeNull();
-  expect(batchPlace(assignment({ progress: progress({ released: 0 }) }))).toBe('no batch of 10 yet');
+  expect(batchPlace(assignment({ progress: progress({ released: 0 }) }))).toBe('batch 0 of 10');
 });
 
 test('agents that applied a revision and are unhealthy are not shown as a success', () => {
   const done = assignment({ state: 'done', unhealthy: 5, progress: progress({ eligible: 5, applied: 5, applying: 0, failed: 0, waiting: 0 }) });
-  expect(progressWords(done)).toBe('5 of 5 agents have it, 5 of them unhealthy.');
+  expect(progressWords(done)).toBe('5 of 5 agents applied, 5 of them unhealthy.');
   expect(assignmentMark(done)).toMatchObject({ word: 'done, 5 unhealthy', tone: 'bad' });
 });

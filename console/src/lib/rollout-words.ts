@@ -23,18 +23,18 @@ export function partsOf({ progress }: Assignment): Part[] {
   ];
 }
 
-/** "12 of 38 agents have it, 3 apply it now, 1 failed, 22 wait." */
+/** "12 of 38 agents applied, 3 applying, 1 failed, 22 waiting." */
 export function progressWords({ unhealthy = 0, progress: { eligible, applied, applying, failed, offline, waiting } }: Assignment): string {
-  if (eligible === 0) return 'No agent that matches can be given it now.';
-  if (eligible === 1 && applied === 0) return `Its one agent ${failed ? 'failed' : applying ? 'applies it now' : offline ? 'is offline' : 'waits'}.`;
+  if (eligible === 0) return 'No eligible agents.';
+  if (eligible === 1 && applied === 0) return `Its only agent ${failed ? 'failed' : applying ? 'is applying it' : offline ? 'is offline' : 'is waiting'}.`;
   const parts = [
     [unhealthy, `${number(unhealthy)} of them unhealthy`],
-    [applying, `${number(applying)} ${applying === 1 ? 'applies' : 'apply'} it now`],
+    [applying, `${number(applying)} applying`],
     [failed, `${number(failed)} failed`],
     [offline, `${number(offline)} ${offline === 1 ? 'is' : 'are'} offline`],
-    [waiting, `${number(waiting)} ${waiting === 1 ? 'waits' : 'wait'}`],
+    [waiting, `${number(waiting)} waiting`],
   ] as const;
-  const have = `${number(applied)} of ${count(eligible, 'agent')} ${applied === 1 ? 'has' : 'have'} it`;
+  const have = `${number(applied)} of ${count(eligible, 'agent')} applied`;
   return `${[have, ...parts.filter(([amount]) => amount > 0).map(([, words]) => words)].join(', ')}.`;
 }
 
@@ -45,7 +45,7 @@ export function assignmentMark(one: Assignment): Mark {
     return { word: `done, ${number(one.unhealthy)} unhealthy`, shape: 'cross', tone: 'bad', means: 'some agents applied it and report that they are unhealthy' };
   }
   if (one.state !== 'done' || failed === 0) return markOf('assignment', one.state);
-  return { word: `done, ${number(failed)} failed`, shape: 'cross', tone: 'bad', means: 'everybody who matches was given it, and not everybody could apply it' };
+  return { word: `done, ${number(failed)} failed`, shape: 'cross', tone: 'bad', means: 'offered to all matching agents, but some failed to apply it' };
 }
 
 /** What stands between an assignment and what everybody had before it: the revision to go back to. `settled`: that is
@@ -67,8 +67,8 @@ export function pauseTitle(one: Assignment, now: number): string {
   const told = when === null || when === 'now' ? '' : ` ${when}`;
   if (!one.pause || one.pause.kind === 'operator') return `Paused by an operator${told}.`;
   const failed = Math.max(1, one.progress.failed);
-  const why = { failed: `${count(failed, 'agent')} failed`, 'health lost': 'an agent is not healthy any more', 'no answer': 'an agent gives no answer', left: 'nobody of a batch has applied it, and its agents left' };
-  return `Paused by itself${told}: ${why[one.pause.kind] ?? one.pause.kind}.`;
+  const why = { failed: `${count(failed, 'agent')} failed`, 'health lost': 'an agent became unhealthy', 'no answer': 'an agent did not respond', left: 'the agents in a batch disconnected before any applied it' };
+  return `Paused automatically${told}: ${why[one.pause.kind] ?? one.pause.kind}.`;
 }
 
 /** "otelcol on edge-08.eu.example.net": agents share names, so the host tells which one it is. */
@@ -82,7 +82,7 @@ export function batchPlace(one: Assignment): string | null {
   const { eligible, released } = one.progress;
   const all = Math.ceil(eligible / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent));
   if (all < 2 || (one.state !== 'rolling' && one.state !== 'paused')) return null;
-  return released === 0 ? `no batch of ${number(all)} yet` : `batch ${number(Math.ceil(released / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent)))} of ${number(all)}`;
+  return released === 0 ? `batch 0 of ${number(all)}` : `batch ${number(Math.ceil(released / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent)))} of ${number(all)}`;
 }
 
 /** The sentence that opens an assignment's page. */
@@ -93,19 +93,19 @@ export function assignmentSentence(one: Assignment): string {
     paused: `The rollout of ${what} is paused`,
     done: `${what} is assigned`,
     aborted: `The rollout of ${what} was aborted`,
-    clearing: `${one.config} is being taken away`,
+    clearing: `${one.config} is being cleared`,
   };
   return `${words[one.state] ?? `${what}: ${one.state}`}. ${progressWords(one)}`;
 }
 
-/** "5 assignments: 1 paused and waiting for somebody, 1 with agents that failed." */
+/** "5 assignments: 1 paused, 1 with failed agents." */
 export function assignmentsSentence(all: Assignment[], total: number): string {
   const having = (is: (one: Assignment) => boolean): number => all.filter(is).length;
   const rolling = having((one) => one.state === 'rolling');
   const paused = having((one) => one.state === 'paused');
   const ill = having((one) => one.state !== 'paused' && one.progress.failed > 0);
-  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused and waiting for somebody` : '', ill ? `${number(ill)} with agents that failed` : ''].filter(Boolean).join(', ');
-  return `${count(total, 'assignment')}${now ? `: ${now}` : ', none on its way'}.`;
+  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused` : '', ill ? `${number(ill)} with failed agents` : ''].filter(Boolean).join(', ');
+  return `${count(total, 'assignment')}${now ? `: ${now}` : ', no rollouts in progress'}.`;
 }
 
 /** The agents that a selector stands for, in words. */

@@ -19,28 +19,28 @@ export function stateWords(service: Service): string {
   const some = `${number(service.ready)} of ${count(service.wanted, 'replica')}`;
   switch (service.state) {
     case 'running':
-    case 'healthy': return `runs as it should, ${service.wanted === 1 ? 'with 1 replica' : `with ${number(service.wanted)} replicas`}`;
+    case 'healthy': return `is running ${service.wanted === 1 ? 'with 1 replica' : `with ${number(service.wanted)} replicas`}`;
     case 'updating': return `is being updated, ${some} ready`;
     case 'degraded': return `is degraded, ${some} ready`;
-    case 'failed': return service.wanted === 1 ? 'does not work: its replica is not ready' : `does not work: none of ${number(service.wanted)} replicas is ready`;
+    case 'failed': return service.wanted === 1 ? 'is down: its replica is not ready' : `is down: 0 of ${number(service.wanted)} replicas ready`;
     case 'stranded': return `is stranded: ${service.waits_for ? oneLine(service.waits_for) : 'its hosts are offline'}`;
     case 'completed': return 'has completed';
-    case 'stopped': return 'is stopped, as it should be';
+    case 'stopped': return 'is stopped';
     default: return `is ${oneLine(service.state, 40)}`;
   }
 }
 
-const SHORT: Record<string, string> = { updating: 'is being updated', degraded: 'is degraded', failed: 'does not work', stranded: 'is stranded' };
+const SHORT: Record<string, string> = { updating: 'is being updated', degraded: 'is degraded', failed: 'is down', stranded: 'is stranded' };
 
 /** "5 of 6 services run as they should; shop/web is being updated." */
 export function servicesSentence(all: Service[]): string {
-  if (all.length === 0) return 'There is no service yet.';
+  if (all.length === 0) return 'No services yet';
   const other = all.filter((one) => !isAsMeant(one)).sort((one, next) => urgency(one) - urgency(next));
-  if (other.length === 0) return all.length === 1 ? 'The only service runs as it should.' : `All ${number(all.length)} services run as they should.`;
+  if (other.length === 0) return all.length === 1 ? '1 service is in its desired state.' : `All ${number(all.length)} services are in their desired state.`;
   const told = other.slice(0, 2).map((one) => `${fullName(one)} ${SHORT[one.state] ?? `is ${one.state}`}`);
-  const more = other.length > 2 ? `, and ${number(other.length - 2)} more ${other.length === 3 ? 'does' : 'do'} not` : '';
+  const more = other.length > 2 ? `, and ${number(other.length - 2)} more` : '';
   const good = all.length - other.length;
-  return `${number(good)} of ${count(all.length, 'service')} ${good === 1 ? 'runs as it should' : 'run as they should'}; ${told.join(', ')}${more}.`;
+  return `${number(good)} of ${count(all.length, 'service')} ${good === 1 ? 'is in its desired state' : 'are in their desired state'}; ${told.join(', ')}${more}.`;
 }
 
 function urgency(service: Service): number {
@@ -58,7 +58,7 @@ export function awayWords(all: Service[]): string {
   const away = [...new Set(all.flatMap(hostsOf).filter((host) => !host.online).map((host) => host.name))];
   if (away.length === 0) return '';
   const replicas = all.reduce((sum, one) => sum + one.replicas.filter((replica) => !replica.host_online).length, 0);
-  return `${away.map((host) => oneLine(host, 60)).join(', ')} ${away.length === 1 ? 'is' : 'are'} not connected: ${count(replicas, 'replica')} there ${replicas === 1 ? 'is shown as it was' : 'are shown as they were'} last.`;
+  return `${away.map((host) => oneLine(host, 60)).join(', ')} ${away.length === 1 ? 'is' : 'are'} not connected: showing the last known state of ${count(replicas, 'replica')}.`;
 }
 
 export function isOver(deployment: Pick<Deployment, 'state'>): boolean {
@@ -71,10 +71,10 @@ export function deploymentSentence(deployment: Deployment): string {
   const subject = `Deployment ${deployment.id} of ${deployment.project}`;
   switch (deployment.state) {
     case 'running': return `${subject} is running: ${of}.`;
-    case 'rolling back': return `${subject} failed and is being rolled back to what ran before.`;
-    case 'rolled back': return `${subject} failed and was rolled back: the services run what they ran before.`;
-    case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} as it said.`;
-    case 'superseded': return `${subject} was superseded: a later one took its place, ${of}.`;
+    case 'rolling back': return `${subject} failed and is being rolled back.`;
+    case 'rolled back': return `${subject} failed and was rolled back.`;
+    case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} changed.`;
+    case 'superseded': return `${subject} was superseded by a later deployment, ${of}.`;
     default: return `${subject} is ${oneLine(deployment.state, 40)}.`;
   }
 }
@@ -87,7 +87,7 @@ export function tookWords(deployment: Pick<Deployment, 'created_at' | 'finished_
 
 /** The way to a release: back, or on to a later one. */
 export function toReleaseWords(to: number, current: number | null): string {
-  return current === null || to < current ? `Roll back to release ${to}` : `Go to release ${to}`;
+  return current === null || to < current ? `Roll back to release ${to}` : `Switch to release ${to}`;
 }
 
 /** What a deployment does to a service, by its releases. */
@@ -109,7 +109,7 @@ export function deployWords(plan: Plan): string {
 export function scaleWords(service: Service, replicas: number): string {
   const more = replicas - service.wanted;
   const what = more > 0 ? `${count(more, 'replica')} ${more === 1 ? 'is' : 'are'} started` : `${count(-more, 'replica')} ${more === -1 ? 'is' : 'are'} stopped and removed`;
-  return `${fullName(service)} goes from ${number(service.wanted)} to ${count(replicas, 'replica')}: ${what}. The others stay as they are.`;
+  return `${fullName(service)} scales from ${number(service.wanted)} to ${count(replicas, 'replica')}: ${what}. Other replicas are not affected.`;
 }
 
 /** What lies between two releases: what each of them changed, the newest first. */

@@ -119,6 +119,7 @@ export interface Wish {
   config_files: Record<string, string>;
   message: string;
   force: boolean;
+  allow_host_access: boolean;
 }
 
 export interface ProjectSecret {
@@ -175,7 +176,7 @@ export const services = {
 export function isName(text: string): boolean {
   return text.length <= 55 && /^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$/.test(text);
 }
-export const NAME_RULE = 'A name has small letters, digits, "-" and "_" inside, and at most 55 characters.';
+export const NAME_RULE = 'Use up to 55 lowercase letters and digits, with "-" or "_" between them.';
 
 export function base64(bytes: Uint8Array): string {
   let text = '';

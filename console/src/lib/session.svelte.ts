@@ -12,14 +12,14 @@ class SessionState {
   note = $state('');
 
   constructor() {
-    api.onSignedOut = () => this.#out(this.phase === 'in' ? 'Your session has ended. Sign in again to go on.' : '');
+    api.onSignedOut = () => this.#out(this.phase === 'in' ? 'Your session has ended. Sign in again to continue.' : '');
   }
 
   /** Why somebody with this role may not do what needs another one; null when they may. */
   whyNot(needs: Role): string | null {
     const mine = this.user?.role ?? 'viewer';
     if (ROLES.indexOf(mine) >= ROLES.indexOf(needs)) return null;
-    return `This needs the role ${needs}; you are signed in as ${mine}.`;
+    return `Requires the ${needs} role; your role is ${mine}.`;
   }
 
   async ask(): Promise<void> {

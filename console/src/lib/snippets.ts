@@ -63,7 +63,7 @@ function trustSteps(trust: Trust): Step[] {
   if (trust !== 'own') return [];
   return [
     {
-      says: "Copy the server's certificate authority to the agent's machine. It is in the server's data directory.",
+      says: "Copy the CA certificate from the server's data directory to the agent's machine.",
       name: 'command to copy',
       text: `scp SERVER:DATA_DIR/ca.pem ${CA}`,
     },
@@ -97,12 +97,12 @@ storage:
 `;
   return {
     id: 'supervisor',
-    label: 'Collector, supervised',
+    label: 'Collector with supervisor',
     needsToken: true,
-    note: 'The supervisor runs the Collector for you and takes its configuration from this server: assign one to it and see whether it took. Restarts are not sent yet.',
+    note: 'The supervisor runs the Collector, applies the configuration you assign and reports the result. Muster does not send restart commands.',
     steps: [
       ...trustSteps(trust),
-      { says: 'Give the supervisor this file.', name: 'supervisor.yaml', text },
+      { says: 'Save this supervisor configuration.', name: 'supervisor.yaml', text },
       { says: 'Start it.', name: 'command to start', text: 'opampsupervisor --config supervisor.yaml' },
     ],
   };
@@ -122,9 +122,9 @@ service:
 `;
   return {
     id: 'extension',
-    label: 'Collector, as it is',
+    label: 'Collector with extension',
     needsToken: true,
-    note: 'Can be seen, not configured: the opamp extension accepts no configuration and no commands.',
+    note: 'Read-only: the opamp extension accepts no configuration and no commands.',
     steps: [
       ...trustSteps(trust),
       { says: "Add this to the Collector's configuration.", name: 'otelcol.yaml', text },
@@ -134,12 +134,12 @@ service:
 }
 
 function library(ws: string, http: string, trust: Trust): Guide {
-  const note = trust === 'own' ? ` Make it trust the certificate authority (${CA}).` : '';
+  const note = trust === 'own' ? ` Configure it to trust the CA (${CA}).` : '';
   return {
     id: 'library',
-    label: 'Your own program',
+    label: 'Client library',
     needsToken: true,
-    note: `Whatever its client library announces. Every library is given the address and an Authorization header.${note}`,
+    note: `Capabilities depend on the library. Each needs the endpoint and an Authorization header.${note}`,
     steps: [
       ...trustSteps(trust),
       { says: 'Go: github.com/open-telemetry/opamp-go, WebSocket or HTTP.', name: 'Go', text: go(ws) },
@@ -194,18 +194,18 @@ function host(): Guide {
     id: 'host',
     label: 'Host',
     needsToken: false,
-    note: 'A Linux machine with Docker, on which services run. Its agent is Muster itself; it connects out to this server, and a join token of its own stands in its command.',
-    page: { href: '/hosts/add', says: 'Make the command for it here' },
-    steps: [{ says: 'Or in a shell, where you are logged in:', name: 'command to add a host', text: 'muster hosts add' }],
+    note: 'A Linux machine with Docker that runs services. The Muster host agent connects outbound to this server, using a single-use join token.',
+    page: { href: '/hosts/add', says: 'Generate a join command' },
+    steps: [{ says: 'Or use the CLI after logging in:', name: 'command to add a host', text: 'muster hosts add' }],
   };
 }
 
 function demo(): Guide {
   return {
     id: 'demo',
-    label: 'Just try it',
+    label: 'Demo',
     needsToken: false,
-    note: 'A server on this machine with one small demo agent, to see a live one at once. Nothing is kept.',
+    note: 'Starts a local server with one demo agent. No data is kept.',
     steps: [{ says: 'Run this anywhere.', name: 'command to try it', text: `muster dev` }],
   };
 }

@@ -14,93 +14,93 @@ export interface Mark {
 }
 
 const AGENT: Record<string, Mark> = {
-  connected: { word: 'connected', shape: 'disc', tone: 'ok', means: 'heard from in time' },
-  silent: { word: 'silent', shape: 'half', tone: 'warn', means: 'still counted as here, but overdue' },
+  connected: { word: 'connected', shape: 'disc', tone: 'ok', means: 'reporting on time' },
+  silent: { word: 'silent', shape: 'half', tone: 'warn', means: 'connected, but its heartbeat is overdue' },
   disconnected: { word: 'disconnected', shape: 'ring', tone: 'idle', means: 'the connection has ended' },
-  'pending approval': { word: 'pending approval', shape: 'diamond', tone: 'info', means: 'waits for an operator' },
+  'pending approval': { word: 'pending approval', shape: 'diamond', tone: 'info', means: 'waiting for operator approval' },
 };
 
 const HEALTH: Record<string, Mark> = {
-  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'the agent says that it works' },
-  unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'the agent says that it does not work' },
+  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'the agent reports healthy' },
+  unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'the agent reports unhealthy' },
   unknown: { word: 'unknown', shape: 'dash', tone: 'idle', means: 'the agent reports no health' },
 };
 
 const CONFIG: Record<string, Mark> = {
-  'in sync': { word: 'in sync', shape: 'check', tone: 'ok', means: 'runs the configuration that it was given' },
-  offered: { word: 'offered', shape: 'ring', tone: 'info', means: 'was offered a configuration and has not answered yet' },
-  applying: { word: 'applying', shape: 'arrow', tone: 'info', means: 'is taking over an offered configuration' },
-  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'could not apply the offered configuration' },
-  drifted: { word: 'drifted', shape: 'diamond', tone: 'warn', means: 'said that it applied what was offered and runs something else' },
-  unmanaged: { word: 'unmanaged', shape: 'dash', tone: 'idle', means: 'is given no configuration by this server' },
+  'in sync': { word: 'in sync', shape: 'check', tone: 'ok', means: 'running the assigned configuration' },
+  offered: { word: 'offered', shape: 'ring', tone: 'info', means: 'configuration offered, no response yet' },
+  applying: { word: 'applying', shape: 'arrow', tone: 'info', means: 'applying the offered configuration' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'failed to apply the offered configuration' },
+  drifted: { word: 'drifted', shape: 'diamond', tone: 'warn', means: 'reported as applied, but the effective configuration differs' },
+  unmanaged: { word: 'unmanaged', shape: 'dash', tone: 'idle', means: 'no configuration assigned' },
   'not configurable': {
     word: 'not configurable',
     shape: 'barred',
     tone: 'idle',
-    means: 'does not accept a configuration from a server; its page says why',
+    means: 'does not accept remote configuration; see the agent page',
   },
 };
 
 const ASSIGNMENT: Record<string, Mark> = {
-  rolling: { word: 'rolling', shape: 'arrow', tone: 'info', means: 'is given to agents, batch by batch' },
-  paused: { word: 'paused', shape: 'half', tone: 'bad', means: 'gives it to nobody more until somebody decides' },
-  done: { word: 'done', shape: 'check', tone: 'ok', means: 'everybody who matches was given it' },
-  aborted: { word: 'aborted', shape: 'cross', tone: 'idle', means: 'was stopped: who has the revision keeps it, nobody more gets it' },
-  clearing: { word: 'clearing', shape: 'arrow', tone: 'idle', means: 'takes its configuration away from agents, then it is gone' },
+  rolling: { word: 'rolling', shape: 'arrow', tone: 'info', means: 'rolling out in batches' },
+  paused: { word: 'paused', shape: 'half', tone: 'bad', means: 'on hold until resumed, aborted or rolled back' },
+  done: { word: 'done', shape: 'check', tone: 'ok', means: 'offered to all matching agents' },
+  aborted: { word: 'aborted', shape: 'cross', tone: 'idle', means: 'stopped; agents that received the revision keep it' },
+  clearing: { word: 'clearing', shape: 'arrow', tone: 'idle', means: 'clearing its configuration from agents before deletion' },
 };
 
 const OUTCOME: Record<string, Mark> = {
-  gets: { word: 'gets', shape: 'arrow', tone: 'info', means: 'is given the revision' },
-  'has it': { word: 'has it', shape: 'check', tone: 'ok', means: 'runs the revision already' },
-  offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'is given the revision when it connects' },
+  gets: { word: 'gets', shape: 'arrow', tone: 'info', means: 'will receive the revision' },
+  'has it': { word: 'has it', shape: 'check', tone: 'ok', means: 'already running the revision' },
+  offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'will receive the revision when it connects' },
   'not configurable': CONFIG['not configurable']!,
-  outranked: { word: 'outranked', shape: 'dash', tone: 'warn', means: 'another assignment comes first' },
+  outranked: { word: 'outranked', shape: 'dash', tone: 'warn', means: 'another assignment takes precedence' },
   overridden: { word: 'overridden', shape: 'diamond', tone: 'warn', means: 'is pinned to a revision' },
-  waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'waits for its batch' },
+  waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'waiting for its batch' },
 };
 
 const HOST: Record<string, Mark> = {
   online: { word: 'online', shape: 'disc', tone: 'ok', means: 'is connected' },
-  offline: { word: 'offline', shape: 'ring', tone: 'bad', means: 'is not connected; its containers run on as they were' },
+  offline: { word: 'offline', shape: 'ring', tone: 'bad', means: 'not connected; its containers are left running' },
   joining: { word: 'joining', shape: 'arrow', tone: 'info', means: 'has joined and not connected yet' },
-  cordoned: { word: 'cordoned', shape: 'barred', tone: 'warn', means: 'keeps what it has and gets nothing new' },
-  adopting: { word: 'adopting', shape: 'half', tone: 'warn', means: 'removes nothing since the server was restored, until somebody ends that' },
+  cordoned: { word: 'cordoned', shape: 'barred', tone: 'warn', means: 'keeps its replicas and accepts no new ones' },
+  adopting: { word: 'adopting', shape: 'half', tone: 'warn', means: 'container removal is on hold after a server restore, until confirmed' },
 };
 
 const REPLICA: Record<string, Mark> = {
-  starting: { word: 'starting', shape: 'arrow', tone: 'info', means: 'is made or does not work yet' },
+  starting: { word: 'starting', shape: 'arrow', tone: 'info', means: 'being created or not ready yet' },
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'works' },
-  running: { word: 'running', shape: 'check', tone: 'ok', means: 'runs; it has no health check that could say more' },
-  unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'runs, and its health check fails' },
+  running: { word: 'running', shape: 'check', tone: 'ok', means: 'running, with no health check' },
+  unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'running, but failing its health check' },
   completed: { word: 'completed', shape: 'check', tone: 'ok', means: 'exited with code 0' },
-  stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'has ended or is taken away' },
-  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'ends again and again, or could not be made' },
-  stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'its host is offline or has no engine that answers: nobody knows whether it works' },
+  stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'exited or being removed' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'crash-looping or could not be created' },
+  stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'state unknown: its host or container engine is unreachable' },
 };
 
 const SERVICE: Record<string, Mark> = {
-  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'all replicas that it should have work' },
-  running: { word: 'running', shape: 'check', tone: 'ok', means: 'all replicas that it should have run; there is no health check that could say more' },
-  degraded: { word: 'degraded', shape: 'half', tone: 'warn', means: 'some replicas work, fewer than it should have' },
-  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'no replica works' },
-  stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'its hosts are offline or have no engine that answers: nobody knows whether it works' },
-  updating: { word: 'updating', shape: 'arrow', tone: 'info', means: 'a deployment changes it now' },
+  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'all desired replicas are healthy' },
+  running: { word: 'running', shape: 'check', tone: 'ok', means: 'all desired replicas are running, with no health check' },
+  degraded: { word: 'degraded', shape: 'half', tone: 'warn', means: 'fewer replicas are ready than desired' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'no replicas are ready' },
+  stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'state unknown: its hosts or their container engines are unreachable' },
+  updating: { word: 'updating', shape: 'arrow', tone: 'info', means: 'a deployment is in progress' },
   completed: { word: 'completed', shape: 'check', tone: 'ok', means: 'all replicas exited with code 0' },
-  stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'should have no replica' },
+  stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'scaled to zero' },
 };
 
 const DEPLOYMENT: Record<string, Mark> = {
-  running: { word: 'running', shape: 'arrow', tone: 'info', means: 'is under way' },
-  'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'takes the services back to what they ran before' },
-  done: { word: 'done', shape: 'check', tone: 'ok', means: 'all its services run as it said' },
-  'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'the services run what they ran before' },
-  superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'another deployment took its place' },
+  running: { word: 'running', shape: 'arrow', tone: 'info', means: 'in progress' },
+  'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'restoring the previous releases' },
+  done: { word: 'done', shape: 'check', tone: 'ok', means: 'all services reached their desired state' },
+  'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'the previous releases were restored' },
+  superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'replaced by a later deployment' },
 };
 
 const DEPLOYED: Record<string, Mark> = {
-  waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'is not as the deployment says yet' },
-  done: { word: 'done', shape: 'check', tone: 'ok', means: 'is as the deployment says' },
-  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'could not be made as the deployment says' },
+  waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'has not reached its desired state yet' },
+  done: { word: 'done', shape: 'check', tone: 'ok', means: 'reached its desired state' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'failed to reach its desired state' },
 };
 
 const ALL = {
@@ -113,7 +113,7 @@ export type MarkKind = keyof typeof ALL;
 
 /** The mark of a state; a word that this console does not know is shown as it came. */
 export function markOf(kind: MarkKind, word: string): Mark {
-  return ALL[kind][word] ?? { word, shape: 'dash', tone: 'idle', means: 'a state that this console does not know' };
+  return ALL[kind][word] ?? { word, shape: 'dash', tone: 'idle', means: 'unrecognised state' };
 }
 
 export function healthWord(healthy: boolean | null): string {

@@ -42,7 +42,7 @@ test('what has to be given first is said by the button', () => {
   expect(firstWords(known, { ...none, files: ['a', 'b'], secrets: ['mail'] })).toBe('Choose the files a, b first.');
   // A variable that becomes empty keeps nothing from being deployed as long as there is a plan.
   expect(firstWords(known, { ...none, variables: ['TAG'] })).toBeNull();
-  expect(firstWords({ ...known, plan: null }, { ...none, variables: ['TAG'] })).toBe('Give the variable TAG a value first.');
+  expect(firstWords({ ...known, plan: null }, { ...none, variables: ['TAG'] })).toBe('Set the variable TAG first.');
 });
 
 test('a file goes along in every form, an empty variable does not', () => {

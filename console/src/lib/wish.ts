@@ -83,15 +83,15 @@ export function missingIn({ plan, problems, faults }: Outlook): Missing {
 export function firstWords(outlook: Pick<Outlook, 'plan' | 'problems'>, missing: Missing): string | null {
   const named = (what: string, names: string[]): string => `the ${what}${names.length === 1 ? '' : 's'} ${names.join(', ')}`;
   if (missing.files.length > 0) return `Choose ${named('file', missing.files)} first.`;
-  if (!outlook.plan && missing.variables.length > 0) return `Give ${named('variable', missing.variables)} a value first.`;
+  if (!outlook.plan && missing.variables.length > 0) return `Set ${named('variable', missing.variables)} first.`;
   return missing.secrets.length > 0 ? `Set ${named('secret', missing.secrets)} first.` : null;
 }
 
 /** The body of a plan or deployment. A file that is named goes along in every form: the server takes the one it needs. */
-export function wishOf(text: string, given: Given, message = '', force = false): Wish {
+export function wishOf(text: string, given: Given, message = '', force = false, allowHostAccess = false): Wish {
   const contents = Object.fromEntries(Object.entries(given.files).map(([path, bytes]) => [path, base64(bytes)]));
   const decoder = new TextDecoder();
   const texts = Object.fromEntries(Object.entries(given.files).map(([path, bytes]) => [path, decoder.decode(bytes)]));
   const variables = Object.fromEntries(Object.entries(given.variables).filter(([, value]) => value !== ''));
-  return { files: [{ name: COMPOSE_FILE, text }], variables, env_files: texts, secret_files: contents, config_files: contents, message, force };
+  return { files: [{ name: COMPOSE_FILE, text }], variables, env_files: texts, secret_files: contents, config_files: contents, message, force, allow_host_access: allowHostAccess };
 }

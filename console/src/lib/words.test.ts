@@ -28,26 +28,26 @@ test('ages are told in one unit, absolute times with their zone', () => {
 test('the sentence counts in words and never folds health into connection', () => {
   expect(fleetSentence(counts(2, 1, 0))).toBe('3 agents: 2 connected, 1 silent.');
   expect(fleetSentence(counts(1, 0, 0, 1))).toBe('1 agent: 1 connected. 1 unhealthy.');
-  expect(fleetSentence(counts(0, 0, 0))).toBe('No agent has connected yet.');
+  expect(fleetSentence(counts(0, 0, 0))).toBe('No agents yet');
   expect(listSentence(readQuery('?state=silent'), 1, counts(411, 1, 0))).toBe('1 of 412 agents matches.');
   expect(listSentence(readQuery('?state=silent'), null, counts(2, 1, 0))).toBe('3 agents: 2 connected, 1 silent.');
 });
 
 test('the sentence about configurations begins with what is as it should be', () => {
   const none = { in_sync: 0, offered: 0, applying: 0, failed: 0, drifted: 0, not_configurable: 2, unmanaged: 5 };
-  expect(configSentence(none)).toBe('No agent is given a configuration by this server.');
-  expect(configSentence({ ...none, in_sync: 4 })).toBe('All 4 agents that have a configuration from here run it.');
-  expect(configSentence({ ...none, in_sync: 1 })).toBe('The one agent that has a configuration from here runs it.');
-  expect(configSentence({ ...none, in_sync: 2, failed: 1, drifted: 3 })).toBe('2 of 6 agents that have a configuration from here run it; 1 failed, 3 drifted.');
+  expect(configSentence(none)).toBe('No agents have an assigned configuration.');
+  expect(configSentence({ ...none, in_sync: 4 })).toBe('All 4 agents with an assigned configuration are in sync.');
+  expect(configSentence({ ...none, in_sync: 1 })).toBe('1 agent with an assigned configuration is in sync.');
+  expect(configSentence({ ...none, in_sync: 2, failed: 1, drifted: 3 })).toBe('2 of 6 agents with an assigned configuration in sync; 1 failed, 3 drifted.');
 });
 
 test("an agent's sentence says state, health and age apart", () => {
-  expect(agentSentence(detail(), NOW)).toBe('Connected (on this connection for 1 h); it is healthy, last heard from 4 s ago.');
-  expect(agentSentence(detail({ state: 'disconnected', healthy: false }), NOW)).toBe('Disconnected; it was last unhealthy, last heard from 4 s ago.');
+  expect(agentSentence(detail(), NOW)).toBe('Connected (on this connection for 1 h); it is healthy, last seen 4 s ago.');
+  expect(agentSentence(detail({ state: 'disconnected', healthy: false }), NOW)).toBe('Disconnected; it was last unhealthy, last seen 4 s ago.');
   expect(agentSentence(detail({ healthy: null, last_seen: null, connected_since: null }), NOW)).toBe('Connected; it reports no health.');
   const standing = { ...detail().config!, config: 'web', revision: 3 };
-  expect(agentSentence(detail({ config: { ...standing, state: 'failed' } }), NOW)).toMatch(/4 s ago\. It could not apply web revision 3\.$/);
-  expect(agentSentence(detail({ config: { ...standing, state: 'drifted' }, drift: [{ path: 'a', offered: '1', effective: '2' }] }), NOW)).toMatch(/ It runs otherwise than web revision 3 says, in 1 place\.$/);
+  expect(agentSentence(detail({ config: { ...standing, state: 'failed' } }), NOW)).toMatch(/4 s ago\. It failed to apply web revision 3\.$/);
+  expect(agentSentence(detail({ config: { ...standing, state: 'drifted' }, drift: [{ path: 'a', offered: '1', effective: '2' }] }), NOW)).toMatch(/ It has drifted from web revision 3 in 1 place\.$/);
 });
 
 test('s38 unseen characters are written out and text is kept to one line', () => {

@@ -20,7 +20,7 @@
     void filter;
     void list.now();
   });
-  const sentence = $derived(!list.value ? 'Activity' : list.value.total === 0 ? (filtered ? 'Nothing that matches was done.' : 'Nothing was done yet.') : `${count(list.value.total, 'thing')} ${list.value.total === 1 ? 'was' : 'were'} done${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
+  const sentence = $derived(!list.value ? 'Activity' : list.value.total === 0 ? (filtered ? 'No matching events' : 'No activity yet') : `${count(list.value.total, 'event')}${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
   const words = $derived(FILTERS.filter((key) => filter[key]).map((key) => `--${key} ${shellQuote(filter[key] ?? '')}`));
   const query = $derived(String(new URLSearchParams(Object.entries(filter).filter(([, value]) => value))));
   const exported = (format: string): string => `${api.base}/audit/export?${new URLSearchParams([['format', format], ...Object.entries(filter).filter(([key, value]) => value && key !== 'cursor')])}`;
@@ -45,13 +45,13 @@
 <div class="page">
   <header>
     <h1>{sentence}</h1>
-    <p class="muted">Every change by people and programs is kept, with what was before and after. Secrets and the text of configurations are not in it; their revisions and hashes are.</p>
+    <p class="muted">The audit log records every change with before and after values. It stores revisions and hashes, never secrets or configuration contents.</p>
   </header>
   <div class="filters" role="search">
-    <label>Who <input class="field" data-search value={filter.actor} onchange={(event) => change({ actor: event.currentTarget.value.trim() })} autocomplete="off" /></label>
-    <label>What <input class="field" value={filter.action} list="actions" placeholder="assignment" onchange={(event) => change({ action: event.currentTarget.value.trim() })} autocomplete="off" /></label>
+    <label>Actor <input class="field" data-search value={filter.actor} onchange={(event) => change({ actor: event.currentTarget.value.trim() })} autocomplete="off" /></label>
+    <label>Action <input class="field" value={filter.action} list="actions" placeholder="assignment" onchange={(event) => change({ action: event.currentTarget.value.trim() })} autocomplete="off" /></label>
     <datalist id="actions">{#each ACTIONS as action (action)}<option value={action}>{actionSentence(action)}</option>{/each}</datalist>
-    <label>To what <input class="field" value={filter.object} placeholder="config/web" onchange={(event) => change({ object: event.currentTarget.value.trim() })} autocomplete="off" /></label>
+    <label>Object <input class="field" value={filter.object} placeholder="config/web" onchange={(event) => change({ object: event.currentTarget.value.trim() })} autocomplete="off" /></label>
     <label>From <input class="field" type="date" value={dayOf(filter.since)} onchange={(event) => day('since', event.currentTarget.value)} /></label>
     <label>Until <input class="field" type="date" value={dayOf(filter.until)} onchange={(event) => day('until', event.currentTarget.value)} /></label>
     {#if filtered}<a href="/activity">Show all</a>{/if}
@@ -64,10 +64,10 @@
       <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
     {/if}
   </div>
-  <Fault what="The activity could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load activity" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && list.value.items.length > 0}
     <AuditList items={list.value.items} />
-    <nav class="actions" aria-label="Pages of the activity">
+    <nav class="actions" aria-label="Activity pagination">
       {#if filter.cursor}<button type="button" class="button" onclick={() => change({})}>Newest</button>{/if}
       {#if list.value.next_cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.next_cursor ?? '' })}>Older</button>{/if}
     </nav>

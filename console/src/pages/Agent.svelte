@@ -27,7 +27,7 @@
       agent = await api.agent(uid);
       error = null;
     } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'fault in the console', String(cause));
+      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
     }
   }
 
@@ -50,11 +50,11 @@
 <div class="page">
   {#if error}
     {#if error.status === 404}
-      <h1>There is no agent with this id.</h1>
+      <h1>Agent not found</h1>
       <p>It may have been forgotten, or have expired: <code>{oneLine(uid)}</code></p>
-      <p><a href="/agents">Go to the agents</a></p>
+      <p><a href="/agents">View agents</a></p>
     {:else}
-      <Notice tone="bad" title={agent ? 'The agent could not be read again; what you see is old.' : 'The agent could not be read.'} raw={error.message}>
+      <Notice tone="bad" title={agent ? 'Could not refresh the agent; showing stale data.' : 'Could not load the agent.'} raw={error.message}>
         <button type="button" class="button" onclick={() => paced.soon()}>Try again</button>
       </Notice>
     {/if}
@@ -71,9 +71,9 @@
       </p>
       <AgentHost {agent} />
       {#if agent.replaced_by}
-        <Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>Go to the agent that took its place</a></Notice>
+        <Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>View its replacement</a></Notice>
       {:else if agent.replaces}
-        <p class="small muted">It took the place of <a href={agentHref(agent.replaces)}>an older agent</a>.</p>
+        <p class="small muted">Replaces <a href={agentHref(agent.replaces)}>an older agent</a>.</p>
       {/if}
       <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'past', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
     </header>
@@ -81,7 +81,7 @@
     <ForgetAgent {agent} />
   {:else if !error}
     <h1>{name}</h1>
-    <p class="muted" role="status">Reading the agent</p>
+    <p class="muted" role="status">Loading agent</p>
   {/if}
 </div>
 

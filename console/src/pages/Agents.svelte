@@ -57,7 +57,7 @@
   });
 
   const unread = $derived(list.error?.field === 'selector');
-  const sentence = $derived(unread ? 'No agents are shown: the selector cannot be read.' : fleet.overview ? listSentence(query, list.counted ? list.total : null, fleet.overview.agents) : null);
+  const sentence = $derived(unread ? 'Invalid selector' : fleet.overview ? listSentence(query, list.counted ? list.total : null, fleet.overview.agents) : null);
   const path = $derived(`${api.base}/agents${apiQuery(query) ? `?${apiQuery(query)}` : ''}`);
   const empty = $derived(!list.loading && !list.error && list.rows.length === 0);
   const teaches = $derived(empty && !isFiltered(query) && query.page === 1);
@@ -111,7 +111,7 @@
   {/if}
 
   {#if list.error && list.error.field !== 'selector'}
-    <Notice tone="bad" title={list.error.status === 0 ? 'The list could not be read.' : `The list could not be read: ${list.error.title}`} raw={list.error.message}>
+    <Notice tone="bad" title={list.error.status === 0 ? 'Could not load the list.' : `Could not load the list: ${list.error.title}`} raw={list.error.message}>
       <button type="button" class="button" onclick={showNew}>Try again</button>
     </Notice>
   {/if}
@@ -120,8 +120,8 @@
     <div class="tools">
       <button type="button" class="button plain" onclick={() => (dialog = 'views')}>Saved views</button>
       <button type="button" class="button plain" onclick={() => (dialog = 'columns')}>Columns</button>
-      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('csv')} title="The rows and columns that you see">Export CSV</button>
-      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('json')} title="The rows and columns that you see">Export JSON</button>
+      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('csv')} title="Exports the visible rows and columns">Export CSV</button>
+      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('json')} title="Exports the visible rows and columns">Export JSON</button>
       <span class="muted small" role="status">{outcome}</span>
     </div>
   {/if}
@@ -131,7 +131,7 @@
     <Arrivals />
     <ConnectGuide />
   {:else if empty}
-    <p class="muted none">No agent matches. <a href="/agents">Show all agents</a></p>
+    <p class="muted none">No matching agents <a href="/agents">Show all agents</a></p>
   {:else if list.rows.length > 0}
     <div class="announce" role="status">
       {#if list.fresh > 0}
@@ -141,7 +141,7 @@
     <div class:stale={list.loading || list.error}>
       <AgentTable rows={list.rows} sort={query.sort} columns={query.columns} {marked} onmark={mark} onsort={(sort) => change({ sort }, false)} />
     </div>
-    <nav class="pages" aria-label="Pages of the list">
+    <nav class="pages" aria-label="Pagination">
       <span class="muted">{count(list.rows.length, 'row')} of {number(list.total)}{query.page > 1 ? `, page ${query.page}` : ''}</span>
       {#if query.cursor}<a class="button" href={pageHref(withFilter(query, {}))}>First page</a>{/if}
       {#if list.nextCursor}<a class="button" href={pageHref({ ...query, cursor: list.nextCursor, page: query.page + 1 })}>Next page</a>{/if}

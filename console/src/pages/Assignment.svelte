@@ -49,13 +49,13 @@
     { name: 'Agents', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
     { name: 'Batch', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
-    { name: 'Way back', value: former === null ? 'none: there is no earlier revision' : `revision ${former.revision}, ${former.settled ? 'which everybody had before' : 'the one before it'}` },
-    { name: 'Made', value: made },
+    { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `revision ${former.revision}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
+    { name: 'Created', value: made },
     { name: 'Changed', value: changed },
   ] : []);
   const left = $derived(one ? [
     [one.progress.incapable, 'cannot be configured'] as const,
-    [one.progress.outranked, 'get something else from a stronger assignment or are pinned'] as const,
+    [one.progress.outranked, 'are pinned or have a higher-priority assignment'] as const,
   ].filter(([amount]) => amount > 0) : []);
 
   function show(word: string): void {
@@ -71,15 +71,15 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>There is no such assignment.</h1>
-    <p>It may have been deleted. <a href="/assignments">Go to the assignments</a></p>
+    <h1>Assignment not found</h1>
+    <p>It may have been deleted. <a href="/assignments">View assignments</a></p>
   {:else}
     <header>
       <p class="small"><a href="/assignments">Assignments</a> / assignment {id}</p>
       <h1>{one ? assignmentSentence(one) : 'Assignment'}</h1>
       {#if one}<p><StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} />{#if one.state === 'paused'}{' '}<span class="muted small">since <Age time={one.updated_at} /></span>{/if}</p>{/if}
     </header>
-    <Fault what="It could not be read" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
+    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one && seen}
       {#if one.pause}
         <Notice tone={one.pause.kind === 'operator' ? 'warn' : 'bad'} title={pauseTitle(one, readAt)}>
@@ -96,8 +96,8 @@
       <div class="two">
         <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} {state} onstate={show} /></Section></div>
         <div>
-          <Section title="What it is"><KeyValues {facts} /></Section>
-          {#if seen.trail}<Section title="What was done">{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">Nothing is recorded.</p>{/if}</Section>{/if}
+          <Section title="Details"><KeyValues {facts} /></Section>
+          {#if seen.trail}<Section title="History">{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">No activity yet</p>{/if}</Section>{/if}
         </div>
       </div>
       <AsCommand
@@ -108,6 +108,6 @@
           ...(one.state === 'rolling' || one.state === 'paused' ? [{ name: 'abort', text: `muster assignments abort ${shellQuote(id)}` }] : []),
           ...(former !== null && one.state !== 'clearing' ? [{ name: 'roll back', text: rollCommand('rollback', id, former.revision, 100) }] : []),
         ]} />
-    {:else if !watched.error}<p class="muted" role="status">Reading the assignment</p>{/if}
+    {:else if !watched.error}<p class="muted" role="status">Loading assignment</p>{/if}
   {/if}
 </div>

@@ -100,11 +100,11 @@
 
   const taken = $derived(preview ? takenOver(preview, known) : []);
   const reach = $derived(preview && fresh ? preview.changes : null);
-  const label = $derived(reach === null ? 'Assign' : reach === 0 ? 'Assign, though no agent changes now' : `Assign to ${count(reach, 'agent')}`);
+  const label = $derived(reach === null ? 'Assign' : reach === 0 ? 'Assign (no agents affected)' : `Assign to ${count(reach, 'agent')}`);
   const sentence = $derived.by(() => {
-    if (!plan.config) return 'Choose a configuration and the agents that get it';
+    if (!plan.config) return 'Choose a configuration and target agents';
     if (!preview || !fresh) return `${plan.config} for ${oneLine(selectorWords(plan.selector), 80)}`;
-    if (preview.matched === 0) return 'No agent matches now; those that come later get it.';
+    if (preview.matched === 0) return 'No agents match. Agents that match later will receive it.';
     if (preview.changes === 0) return `None of the ${matching(preview.matched)} would change.`;
     return `${number(preview.changes)} of ${matching(preview.matched)} would get ${plan.config} revision ${plan.revision ?? revisions[0]?.number ?? 'latest'}, ${batchWords(preview.changes, plan.batch_percent)}.`;
   });
@@ -112,10 +112,10 @@
     const role = session.whyNot('operator');
     if (role) return role;
     if (!plan.config) return 'Choose a configuration.';
-    if (fault) return selectorFault ? 'The selector cannot be read.' : 'Whom it reaches is not known.';
-    if (!Number.isInteger(plan.priority)) return 'The priority is a whole number.';
-    if (!Number.isInteger(plan.batch_percent) || plan.batch_percent < 1 || plan.batch_percent > 100) return 'A batch is 1 to 100 percent.';
-    return fresh ? null : 'Looking whom it reaches.';
+    if (fault) return selectorFault ? 'The selector is invalid.' : 'The preview is unavailable.';
+    if (!Number.isInteger(plan.priority)) return 'Priority must be an integer.';
+    if (!Number.isInteger(plan.batch_percent) || plan.batch_percent < 1 || plan.batch_percent > 100) return 'Batch size must be 1 to 100 percent.';
+    return fresh ? null : 'Loading preview.';
   });
 </script>
 
@@ -140,35 +140,35 @@
           {#each revisions as one (one.number)}<option value={String(one.number)}>{one.number}: {oneLine(one.message, 40)}</option>{/each}
         </select>
       </label>
-      <SelectorInput label="Agents, by selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
+      <SelectorInput label="Agent selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
       <p class="small muted" id="selector-help">
-        {#if selectorFault}<span class="bad" role="alert">It cannot be read: {visible(selectorFault.message)}.</span>{/if}
+        {#if selectorFault}<span class="bad" role="alert">Invalid selector: {visible(selectorFault.message)}.</span>{/if}
         {#if plan.selector.trim() === ''}<strong>An empty selector matches every agent.</strong>{/if}
-        Written as in Kubernetes: <code>key=value</code>, <code>key in (a, b)</code>, <code>!key</code>, joined by commas. Attributes and labels count alike.
+        Kubernetes selector syntax: <code>key=value</code>, <code>key in (a, b)</code>, <code>!key</code>, separated by commas. Matches attributes and labels.
       </p>
-      <label>Batch, in percent of the agents
+      <label>Batch size (% of agents)
         <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={plan.batch_percent} /> <span class="muted">{reach ? batchWords(reach, plan.batch_percent) : '100 is all at once'}</span></span>
       </label>
-      <p class="small muted">The next batch is released when the one before has applied it. The first failure, lost health, or no answer for 5 minutes pauses the rollout.</p>
+      <p class="small muted">Each batch starts after the previous one has applied the revision. The rollout pauses when an agent fails, becomes unhealthy or does not respond for 5 minutes.</p>
       <label>Priority
-        <span class="line"><input class="field number" type="number" step="1" bind:value={plan.priority} /> <span class="muted">where several match, the highest wins; of equals, the older</span></span>
+        <span class="line"><input class="field number" type="number" step="1" bind:value={plan.priority} /> <span class="muted">the highest priority wins; ties go to the older assignment</span></span>
       </label>
-      <Fault what="It was not assigned" {error} />
-      {#if fault && !selectorFault}<Fault what="Whom it reaches could not be told" error={fault} />{/if}
+      <Fault what="Could not create the assignment" {error} />
+      {#if fault && !selectorFault}<Fault what="Could not load the preview" error={fault} />{/if}
       <div class="actions"><ActButton look="primary" submit {busy} {why}>{label}</ActButton></div>
     </form>
     <div class="reach" class:stale={!fresh}>
-      <Section title="Whom it reaches" aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
+      <Section title="Preview" aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
         {#if preview}
           {#if preview.changes > 0}
             <ul class="effects">
               {#each taken as one (`${one.config} ${one.revision}`)}
-                <li>It takes the place of <a href={configHref(one.config, one.revision)}>{one.config} revision {one.revision}</a> on {count(one.agents, 'agent')}{#each one.assignments as id, at (id)}{at === 0 ? ', which ' : ' or '}<a href={assignmentHref(id)}>assignment {id}</a>{/each}{one.assignments.length > 0 ? ' gives' : ''}.</li>
-              {:else}<li>It takes the place of nothing that this server gives.</li>{/each}
-              <li>How an agent takes it over is its own: the supervisor restarts its Collector, and what that has in memory and not yet sent may be lost.</li>
+                <li>Replaces <a href={configHref(one.config, one.revision)}>{one.config} revision {one.revision}</a> on {count(one.agents, 'agent')}{#each one.assignments as id, at (id)}{at === 0 ? ', which ' : ' or '}<a href={assignmentHref(id)}>assignment {id}</a>{/each}{one.assignments.length > 0 ? ' gives' : ''}.</li>
+              {:else}<li>No assigned configuration is replaced.</li>{/each}
+              <li>Applying a configuration can restart the agent: the supervisor restarts its Collector, which may lose data buffered in memory.</li>
             </ul>
           {/if}
-          <PreviewTable {preview} />{:else}<p class="muted">{plan.config ? 'Looking' : 'Choose a configuration to see it.'}</p>{/if}
+          <PreviewTable {preview} />{:else}<p class="muted">{plan.config ? 'Loading' : 'Choose a configuration to see a preview.'}</p>{/if}
       </Section>
     </div>
   </div>

@@ -30,7 +30,7 @@
   });
   const sentence = $derived.by(() => {
     if (!list.value) return 'Assignments';
-    if (list.value.total === 0) return Object.keys(filter).length ? 'No assignment matches.' : 'Nothing is assigned to any agent yet.';
+    if (list.value.total === 0) return Object.keys(filter).length ? 'No matching assignments' : 'No assignments yet';
     return assignmentsSentence(list.value.items, list.value.total);
   });
 
@@ -56,9 +56,9 @@
 <div class="page">
   <header>
     <h1>{sentence}</h1>
-    <p class="muted">An assignment gives a configuration to every agent that its selector matches, also to those that come later. Where two match, the higher priority wins.</p>
+    <p class="muted">An assignment applies a configuration to all current and future agents that match its selector. If several match, the highest priority wins.</p>
   </header>
-  <Fault what="The list could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   <div class="actions">
     <label>State
       <select class="field" value={filter.state ?? ''} onchange={(event) => filtered({ state: event.currentTarget.value })}>
@@ -73,7 +73,7 @@
     <div class="assignments"><Table caption="Assignments" columns={COLUMNS} rows={list.value.items} key={(one) => one.id} {cell} /></div>
     {#if list.value.next_cursor}<p><button type="button" class="button" onclick={() => filtered({ cursor: list.value?.next_cursor ?? '' })}>Next page</button></p>{/if}
   {:else if list.value && Object.keys(filter).length === 0}
-    <p>Choose who gets what, and see whom it reaches before anything happens. <a href="/configs">Begin with a configuration</a></p>
+    <p>Choose a configuration and a selector, then preview the affected agents. <a href="/configs">Start with a configuration</a></p>
   {/if}
   <AsCommand command="muster assignments list" call={curl(window.location.origin, `${api.base}/assignments`)} />
 </div>

@@ -40,13 +40,13 @@
   let deleting = $state(false);
   let describing = $state(false);
   let text = $state('');
-  const used = $derived(config !== null && config.assignments > 0 ? `It is in ${count(config.assignments, 'assignment')}; delete ${config.assignments === 1 ? 'that' : 'those'} first.` : null);
+  const used = $derived(config !== null && config.assignments > 0 ? `Used by ${count(config.assignments, 'assignment')}; delete ${config.assignments === 1 ? 'that' : 'those'} first.` : null);
 
   const sentence = $derived.by(() => {
     if (!config) return '';
     const saved = `Revision ${config.revision} is the latest, saved by ${oneLine(config.author)} ${ago(config.updated_at, clock.now) ?? ''}.`;
-    if (config.assignments === 0 && config.agents === 0) return `${saved} No agent is given it: assign it to some.`;
-    return `${saved} ${count(config.agents, 'agent')} ${config.agents === 1 ? 'is' : 'are'} given this configuration by ${count(config.assignments, 'assignment')}.`;
+    if (config.assignments === 0 && config.agents === 0) return `${saved} Not assigned to any agents.`;
+    return `${saved} Assigned to ${count(config.agents, 'agent')} by ${count(config.assignments, 'assignment')}.`;
   });
 
   async function remove(): Promise<void> {
@@ -64,8 +64,8 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>There is no configuration “{oneLine(name)}”.</h1>
-    <p><a href="/configs">Go to the configurations</a></p>
+    <h1>Configuration “{oneLine(name)}” not found</h1>
+    <p><a href="/configs">View configurations</a></p>
   {:else}
     <header>
       <p class="small"><a href="/configs">Configurations</a></p>
@@ -73,15 +73,15 @@
       <p>{sentence}</p>
       {#if config?.description}<p class="muted"><bdi>{visible(config.description)}</bdi></p>{/if}
     </header>
-    <Fault what="It could not be read" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
+    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
   {/if}
   {#if config && seen && watched.error?.status !== 404}
-    {#if draft}<Notice tone="info" title="There is a draft of it in this browser, from {ago(draft.at, clock.now)}."><a href="{configHref(name)}/edit">Go on writing</a></Notice>{/if}
+    {#if draft}<Notice tone="info" title="This browser has a draft from {ago(draft.at, clock.now)}."><a href="{configHref(name)}/edit">Continue editing</a></Notice>{/if}
     <div class="actions">
       <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit`)}>Edit</ActButton>
       <a class="button" href="/new-assignment?config={encodeURIComponent(name)}">Assign to agents</a>
       {#if session.whyNot('operator') === null}
-        <button type="button" class="button plain" onclick={() => ((text = config.description), (describing = true))}>Describe</button>
+        <button type="button" class="button plain" onclick={() => ((text = config.description), (describing = true))}>Set description</button>
         <ActButton look="plain" why={used} onclick={() => (deleting = true)}>Delete</ActButton>
       {/if}
     </div>
@@ -101,23 +101,23 @@
           {#each seen.uses as assignment (assignment.id)}
             <RolloutLine {assignment} />
             {#if behind.includes(assignment)}<p class="small behind"><a href="{assignmentHref(assignment.id)}?roll={config.revision}">Roll out revision {config.revision} there</a></p>{/if}
-          {:else}<p class="muted small">Assigned to nobody.</p>{/each}
+          {:else}<p class="muted small">Not assigned.</p>{/each}
         </Section>
         <Section title="History" aside={count(seen.history.length, 'revision')}><RevisionList {name} revisions={seen.history} /></Section>
       </div>
     </div>
     <AsCommand command="muster configs show {shellQuote(name)}" call={curl(window.location.origin, `${api.base}${configs.path(name)}`)} />
-  {:else if !watched.error}<p class="muted" role="status">Reading the configuration</p>{/if}
+  {:else if !watched.error}<p class="muted" role="status">Loading configuration</p>{/if}
 </div>
 
 {#if deleting}
   <ConfirmDialog title="Delete {name}?" action="Delete {name}" command="muster configs rm {shellQuote(name)}" danger typed={name} act={remove} onclose={() => (deleting = false)}>
-    <p>Its {count(seen?.history.length ?? 0, 'revision')} {seen?.history.length === 1 ? 'is' : 'are'} deleted. This cannot be undone. No agent is changed by it: it is assigned to nobody.</p>
+    <p>Its {count(seen?.history.length ?? 0, 'revision')} {seen?.history.length === 1 ? 'is' : 'are'} deleted. This cannot be undone. It is unassigned, so no agents are affected.</p>
   </ConfirmDialog>
 {/if}
 {#if describing}
   <ConfirmDialog title="Describe {name}" action="Save the description of {name}" act={describe} onclose={() => (describing = false)}>
-    <label>What it is for <input class="field full" bind:value={text} maxlength="500" autocomplete="off" /></label>
+    <label>Description <input class="field full" bind:value={text} maxlength="500" autocomplete="off" /></label>
   </ConfirmDialog>
 {/if}
 

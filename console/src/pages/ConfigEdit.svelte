@@ -53,7 +53,7 @@
       const start = from ? await configs.revision(name, from) : null;
       found = draft && !from ? draft.at : null;
       files = (start ?? draft ?? revision).files.map(({ name: file, body }) => ({ name: file, body }));
-      message = start ? `Back to revision ${from}` : (draft?.message ?? '');
+      message = start ? `Revert to revision ${from}` : (draft?.message ?? '');
       basedOn = start ? revision.number : (draft?.basedOn ?? revision.number);
       latest = revision;
       check.soon(files);
@@ -134,10 +134,10 @@
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
-    if (files.some((_, at) => nameFault(files, at))) return 'A file has a name that cannot be.';
+    if (files.some((_, at) => nameFault(files, at))) return 'A file name is invalid.';
     if (check.broken) return 'The files have errors; see above.';
-    if (lost) return 'Choose above how to go on with what was saved meanwhile.';
-    return latest && sameFiles(files, latest.files) ? 'Nothing is changed yet.' : null;
+    if (lost) return 'Resolve the edit conflict above.';
+    return latest && sameFiles(files, latest.files) ? 'No changes yet.' : null;
   });
 </script>
 
@@ -147,39 +147,39 @@
 <div class="page">
   <header>
     <p class="small"><a href="/configs">Configurations</a> / <a href={configHref(name)}>{name}</a></p>
-    <h1>{latest ? `You write revision ${latest.number + 1} of ${name}` : `Edit ${name}`}</h1>
-    <p class="muted">Saving changes no agent: it makes a revision, which an assignment then gives to agents.</p>
+    <h1>{latest ? `Editing revision ${latest.number + 1} of ${name}` : `Edit ${name}`}</h1>
+    <p class="muted">Saving creates a revision. Agents are not affected until you roll it out.</p>
   </header>
   {#if found}
-    <Notice tone="info" title="Your draft from {ago(found, clock.now)} was kept in this browser and goes on here.">
-      <button type="button" class="button" onclick={drop}>Drop it and begin with revision {latest?.number ?? ''}</button>
+    <Notice tone="info" title="Restored your draft from {ago(found, clock.now)}.">
+      <button type="button" class="button" onclick={drop}>Discard and start from revision {latest?.number ?? ''}</button>
     </Notice>
   {/if}
   {#if lost && latest}
     <LostUpdate {name} {basedOn} {latest} mine={files} onkeep={() => ((basedOn = latest?.number ?? basedOn), keep())} ondrop={drop} />
   {/if}
-  <Fault what={latest ? 'It was not saved' : 'It could not be opened'} {error}>{latest ? 'Your draft is kept in this browser.' : ''}</Fault>
-  {#if unchanged}<Notice tone="info" title="Nothing was saved: the files are those of revision {latest?.number}." />{/if}
+  <Fault what={latest ? 'Could not save' : 'Could not load the configuration'} {error}>{latest ? 'Your draft is kept in this browser.' : ''}</Fault>
+  {#if unchanged}<Notice tone="info" title="Nothing to save: the files match revision {latest?.number}." />{/if}
   {#if latest}
     <DraftEditor {files} {check} onchange={write} />
     <form onsubmit={(event) => (event.preventDefault(), void save())}>
-      <label for="message">What changes, and why</label>
+      <label for="message">Revision message</label>
       <input class="field" id="message" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" placeholder="Shown in the history" />
       <div class="actions">
         <ActButton look="primary" submit {busy} {why}>Save as revision {latest.number + 1}</ActButton>
-        <button type="button" class="button" onclick={compare} disabled={!changed}>Show what changes</button>
+        <button type="button" class="button" onclick={compare} disabled={!changed}>Show changes</button>
         <span class="muted small" role="status">
-          {#if unkept}<span class="bad">This browser keeps no draft (its storage is full or forbidden): a reload would lose it.</span>
+          {#if unkept}<span class="bad">Browser storage is full or disabled. Reloading will discard this draft.</span>
           {:else if changed && kept}Draft kept in this browser, {ago(kept, clock.now)}.
           {:else if !changed}Same as revision {latest.number}.{/if}
         </span>
-        {#if changed}<button type="button" class="button plain" onclick={drop}>Drop the draft</button>{/if}
+        {#if changed}<button type="button" class="button plain" onclick={drop}>Discard draft</button>{/if}
       </div>
     </form>
     {#if diff}
       <div class="two">
-        <section><h2>By line, against revision {latest.number}</h2><DiffView {diff} label="What changes in" /></section>
-        <section><h2>By meaning</h2><ChangeList changes={diff.changes} /></section>
+        <section><h2>Line diff against revision {latest.number}</h2><DiffView {diff} label="Changes to" /></section>
+        <section><h2>Semantic diff</h2><ChangeList changes={diff.changes} /></section>
       </div>
     {/if}
     <AsCommand command={applyCommand(name, files, message)} call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions`)} />

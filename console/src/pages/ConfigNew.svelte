@@ -69,11 +69,11 @@
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
-    if (name.trim() === '') return 'It needs a name.';
-    if (!NAME.test(name.trim())) return 'A name is 1 to 63 of a-z, 0-9, ".", "_" and "-", and begins with a letter or digit.';
-    if (files.some((_, at) => nameFault(files, at))) return 'A file has a name that cannot be.';
+    if (name.trim() === '') return 'Enter a name.';
+    if (!NAME.test(name.trim())) return 'Use 1 to 63 characters: a-z, 0-9, ".", "_" and "-", starting with a letter or digit.';
+    if (files.some((_, at) => nameFault(files, at))) return 'A file name is invalid.';
     if (check.broken) return 'The files have errors; see above.';
-    return files.every((file) => file.body.trim() === '') ? 'Write something first.' : null;
+    return files.every((file) => file.body.trim() === '') ? 'The configuration is empty.' : null;
   });
 </script>
 
@@ -84,20 +84,20 @@
   <header>
     <p class="small"><a href="/configs">Configurations</a></p>
     <h1>New configuration</h1>
-    <p class="muted">Saving it changes no agent: an assignment gives it to agents. To begin with what an agent runs now, use the button on that agent's page.</p>
+    <p class="muted">Agents are not affected until you assign it. To start from a running agent, use Import effective config on its page.</p>
   </header>
-  {#if found}<Notice tone="info" title="Your draft from {ago(found, clock.now)} was kept in this browser and goes on here."><button type="button" class="button" onclick={drop}>Drop it and begin anew</button></Notice>{/if}
+  {#if found}<Notice tone="info" title="Restored your draft from {ago(found, clock.now)}."><button type="button" class="button" onclick={drop}>Discard and start over</button></Notice>{/if}
   <form onsubmit={save}>
     <div class="fields">
       <label>Name <input class="field" bind:value={name} oninput={keep} autocomplete="off" spellcheck="false" autocapitalize="none" maxlength="63" /></label>
-      <label class="long">What it is for <input class="field" bind:value={description} oninput={keep} autocomplete="off" maxlength="500" /></label>
+      <label class="long">Description <input class="field" bind:value={description} oninput={keep} autocomplete="off" maxlength="500" /></label>
     </div>
     <DraftEditor {files} {check} onchange={write} />
-    <Fault what="It was not saved" {error}>Your draft is kept in this browser.</Fault>
+    <Fault what="Could not save" {error}>Your draft is kept in this browser.</Fault>
     <div class="actions">
       <ActButton look="primary" submit {busy} {why}>Save as revision 1</ActButton>
       <span class="muted small" role="status">
-        {#if unkept}This browser keeps no draft (its storage is full or forbidden): a reload would lose it.
+        {#if unkept}Browser storage is full or disabled. Reloading will discard this draft.
         {:else if kept}Draft kept in this browser, {ago(kept, clock.now)}.{/if}
       </span>
     </div>

@@ -37,9 +37,9 @@
 
   const sentence = $derived.by(() => {
     if (!list.value) return 'Configurations';
-    if (list.value.total === 0) return q ? 'No configuration matches.' : 'There is no configuration yet.';
+    if (list.value.total === 0) return q ? 'No matching configurations' : 'No configurations yet';
     const unused = list.value.items.filter((one) => one.assignments === 0).length;
-    return `${count(list.value.total, 'configuration')}${unused ? `, ${number(unused)} assigned to nobody` : ''}.`;
+    return `${count(list.value.total, 'configuration')}${unused ? `, ${number(unused)} unassigned` : ''}.`;
   });
 </script>
 
@@ -49,7 +49,7 @@
   {:else if id === 'latest'}revision {one.revision}
   {:else if id === 'saved'}<Age time={one.updated_at} /> <span class="muted">by {oneLine(one.author)}</span>
   {:else if one.agents > 0}<a href="/agents?config={encodeURIComponent(one.name)}">{number(one.agents)}</a>
-  {:else}<span class="muted">{one.assignments === 0 ? 'assigned to nobody' : '0'}</span>{/if}
+  {:else}<span class="muted">{one.assignments === 0 ? 'unassigned' : '0'}</span>{/if}
 {/snippet}
 
 <svelte:head><title>Configurations · Muster</title></svelte:head>
@@ -57,9 +57,9 @@
 <div class="page">
   <header>
     <h1>{sentence}</h1>
-    <p class="muted">A configuration is a set of files with numbered revisions. Saving a revision changes no agent; an assignment gives it to agents.</p>
+    <p class="muted">A configuration is a set of files with numbered revisions. Use an assignment to roll a revision out to agents.</p>
   </header>
-  <Fault what="The list could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   <div class="actions">
     <label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search by name  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>
     <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/new-config')}>New configuration</ActButton>
@@ -69,7 +69,7 @@
     <Table caption="Configurations" columns={COLUMNS} rows={list.value.items} key={(one) => one.name} {cell} has={(id, one) => id !== 'description' || one.description !== ''} />
     {#if list.value.next_cursor}<p><a class="button" href="/configs?{new URLSearchParams({ q, cursor: list.value.next_cursor })}">Next page</a></p>{/if}
   {:else if list.value && !q}
-    <p>Write one here, take over what an agent runs now (its page has the button), or save a file from a shell:</p>
+    <p>Create one here, import the effective config from an agent's page, or use the CLI:</p>
     <CodeView text="muster configs apply web -f collector.yaml -m 'First version'" name="command" numbers={false} />
   {/if}
   <AsCommand command="muster configs list" call={curl(window.location.origin, `${api.base}/configs`)} />

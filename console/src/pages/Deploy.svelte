@@ -22,7 +22,7 @@
   import { isName, NAME_RULE, projectPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
-  import { count } from '../lib/text';
+  import { count, visible } from '../lib/text';
   import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, missingIn, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
 
   const asked = new URLSearchParams(router.search).get('project') ?? '';
@@ -33,6 +33,8 @@
   let typed = $state(kept?.name || asked);
   let message = $state(kept?.message ?? '');
   let force = $state(false);
+  /** Not saved with the draft: each deployment needs its own consent. */
+  let allowHostAccess = $state(false);
   let given = $state.raw<Given>({ variables: {}, files: {} });
   let busy = $state(false);
   let asking = $state(false);
@@ -42,6 +44,7 @@
   const check = new PlanCheck();
 
   const project = $derived(typed.trim() || nameIn(text) || '');
+  const accessFlag = $derived(allowHostAccess ? ' --allow-host-access' : '');
   const outlook = $derived(check.outlook);
   const plan = $derived(outlook.plan);
   const missing = $derived(missingIn(outlook));
@@ -51,10 +54,10 @@
 
   function look(): void {
     nothing = false;
-    check.soon(isName(project) ? project : '', text, given, force);
+    check.soon(isName(project) ? project : '', text, given, force, allowHostAccess);
   }
   $effect(() => {
-    void [project, text, given, force];
+    void [project, text, given, force, allowHostAccess];
     untrack(look);
   });
   $effect(() => live.listen((names) => {
@@ -76,7 +79,7 @@
     busy = true;
     error = null;
     try {
-      const { value } = await services.deploy(project, wishOf(text, given, message.trim(), force));
+      const { value } = await services.deploy(project, wishOf(text, given, message.trim(), force, allowHostAccess));
       dropDraft(DRAFT);
       if (value) router.go(deploymentHref(value.id));
       else nothing = true;
@@ -92,16 +95,16 @@
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
-    if (text.trim() === '') return 'There is no Compose file yet.';
-    if (project === '') return 'It needs the name of a project: above, or as name: in the file.';
+    if (text.trim() === '') return 'Enter a Compose file.';
+    if (project === '') return 'Enter a project name above, or set name: in the file.';
     if (!isName(project)) return NAME_RULE;
     const first = firstWords(outlook, missing);
     if (first && check.state === 'checked') return first;
-    if (check.state === 'checking') return 'Working out what would happen.';
-    if (outlook.error) return 'What would happen is not known.';
-    if (outlook.problems.some((one) => one.severity === 'error') || !plan) return 'The file cannot be deployed as it is; see below it.';
-    if (plan.refusals.length > 0) return 'It would not come to its end; see above.';
-    return isNothing ? 'Everything is as it should be already.' : null;
+    if (check.state === 'checking') return 'Computing the plan.';
+    if (outlook.error) return 'The plan is unavailable.';
+    if (outlook.problems.some((one) => one.severity === 'error') || !plan) return 'Fix the errors in the Compose file.';
+    if (plan.refusals.length > 0) return 'The deployment is blocked; see the plan.';
+    return isNothing ? 'Already up to date.' : null;
   });
 </script>
 
@@ -110,16 +113,16 @@
 <div class="page">
   <header>
     <p class="small"><a href="/services">Services</a>{#if asked}{' / '}<a href={projectHref(asked)}>{asked}</a>{/if}</p>
-    <h1>{plan && !isNothing && plan.refusals.length === 0 ? `${deployWords(plan)}: nothing has happened yet` : isNothing ? `Project ${project} is as this file says` : asked ? `Deploy ${asked}` : 'Deploy a Compose file'}</h1>
-    <p class="muted">The file is the whole project: services that it does not name any more are removed. Nothing happens before you press the button.</p>
+    <h1>{plan && !isNothing && plan.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : isNothing ? `Project ${project} is up to date` : asked ? `Deploy ${asked}` : 'Deploy a Compose file'}</h1>
+    <p class="muted">The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.</p>
   </header>
   <div class="two">
     <div>
       <Section title={COMPOSE_FILE}>
         <div class="file">
           <div class="actions">
-            <label>Project <input class="field" bind:value={typed} oninput={keep} placeholder={nameIn(text) ?? 'as name: says'} autocomplete="off" autocapitalize="none" spellcheck="false" aria-invalid={project !== '' && !isName(project)} /></label>
-            {#if text === ''}<button type="button" class="button" onclick={() => write(FIRST_COMPOSE)}>Begin with an example</button>{/if}
+            <label>Project <input class="field" bind:value={typed} oninput={keep} placeholder={nameIn(text) ?? 'defaults to name:'} autocomplete="off" autocapitalize="none" spellcheck="false" aria-invalid={project !== '' && !isName(project)} /></label>
+            {#if text === ''}<button type="button" class="button" onclick={() => write(FIRST_COMPOSE)}>Start from an example</button>{/if}
           </div>
           <CodeEditor bind:this={editor} name={COMPOSE_FILE} {text} problems={outlook.problems.filter((one) => one.file === '' || one.file === COMPOSE_FILE)} onchange={write} />
           {#if check.state !== 'empty' && !outlook.error && (plan || outlook.problems.length > 0)}
@@ -130,37 +133,48 @@
     </div>
     <div>
       {#if variables.length > 0 || missing.files.length > 0 || missing.secrets.length > 0 || Object.keys(given.files).length > 0}
-        <Section title="What it needs">
+        <Section title="Inputs">
           <WishInputs {project} {variables} {missing} {given} onchange={(next) => (given = next)} onset={look} />
         </Section>
       {/if}
-      <Section title="What would happen" aside={check.state === 'checking' ? 'working it out' : null}>
+      <Section title="Plan" aside={check.state === 'checking' ? 'computing' : null}>
         <div class="plan" aria-live="polite">
-          <Fault what="What would happen is not known" error={outlook.error}><button type="button" class="button" onclick={look}>Try again</button></Fault>
+          <Fault what="Could not compute the plan" error={outlook.error}><button type="button" class="button" onclick={look}>Try again</button></Fault>
           {#each outlook.faults as fault, at (at)}<Notice tone="warn" title={fault} />{/each}
-          {#each plan?.refusals ?? [] as refusal, at (at)}<Notice tone="bad" title={refusal}>{#if refusal.includes('muster hosts add')}<a href="/hosts/add">Add a host</a>{/if}</Notice>{/each}
+          {#each plan?.refusals ?? [] as refusal, at (at)}
+            {@const [title = '', ...details] = refusal.split('\n')}
+            <Notice tone="bad" {title}>
+              {#if details.length > 0}<pre>{visible(details.join('\n'))}</pre>{/if}
+              {#if refusal.includes('muster hosts add')}<a href="/hosts/add">Add a host</a>{/if}
+              {#if !allowHostAccess && refusal.includes('--allow-host-access')}<p>In the console, select “Allow host access” below.</p>{/if}
+            </Notice>
+          {/each}
           {#if plan && plan.services.length > 0}<PlanList {plan} />
-          {:else if outlook.problems.some((one) => one.severity === 'error')}<p class="muted small">It is worked out once the file has no errors.</p>
-          {:else if check.state === 'empty'}<p class="muted small">The plan shows here while you write: which services come, change or go, and on which hosts.</p>{/if}
+          {:else if outlook.problems.some((one) => one.severity === 'error')}<p class="muted small">Fix the errors to see the plan.</p>
+          {:else if check.state === 'empty'}<p class="muted small">The plan updates as you type. It lists the services to add, change or remove, and their hosts.</p>{/if}
         </div>
       </Section>
       <form onsubmit={(event) => (event.preventDefault(), removed.length > 0 ? (asking = true) : void deploy())}>
-        <label>Why, shown in the history <input class="field" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" /></label>
-        <label class="check"><input type="checkbox" bind:checked={force} /> <span>Replace replicas although nothing about them changed</span></label>
-        {#if nothing}<Notice tone="info" title="Nothing was done: everything is as it should be already." />{/if}
-        <Fault what="It was not deployed" {error} />
+        <label>Deployment message <input class="field" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" /></label>
+        <label class="check"><input type="checkbox" bind:checked={force} /> <span>Recreate replicas even if unchanged</span></label>
+        <div>
+          <label class="check"><input type="checkbox" bind:checked={allowHostAccess} aria-describedby="host-access-help" /> <span>Allow host access</span></label>
+          <p id="host-access-help" class="muted small">Permits bind mounts, host namespaces, devices and privileged containers, which can give root access to the host. Each host must also allow it.</p>
+        </div>
+        {#if nothing}<Notice tone="info" title="No changes: the project is up to date." />{/if}
+        <Fault what="Could not deploy" {error} />
         <ActButton look="primary" submit {busy} {why}>{plan ? deployWords(plan) : 'Deploy'}</ActButton>
       </form>
     </div>
   </div>
   <AsCommand
-    command="muster deploy -f {COMPOSE_FILE}{project ? ` -p ${shellQuote(project)}` : ''}{force ? ' --force' : ''}" call={curl(window.location.origin, `${api.base}${projectPath(project || 'PROJECT')}`)}
-    more={[{ name: 'plan only', text: `muster diff -f ${COMPOSE_FILE}${project ? ` -p ${shellQuote(project)}` : ''}` }]} />
+    command="muster deploy -f {COMPOSE_FILE}{project ? ` -p ${shellQuote(project)}` : ''}{force ? ' --force' : ''}{accessFlag}" call={curl(window.location.origin, `${api.base}${projectPath(project || 'PROJECT')}`)}
+    more={[{ name: 'plan only', text: `muster diff -f ${COMPOSE_FILE}${project ? ` -p ${shellQuote(project)}` : ''}${accessFlag}` }]} />
 </div>
 
 {#if asking && plan}
   <ConfirmDialog title="Deploy and remove?" action={deployWords(plan)} danger act={deploy} onclose={() => (asking = false)}>
-    <p>The file does not name {removed.map((one) => one.name).join(', ')} any more: {count(removed.reduce((sum, one) => sum + one.replicas_before, 0), 'replica')} of {removed.length === 1 ? 'it' : 'them'} will be stopped and removed. Volumes stay.</p>
+    <p>The file no longer defines {removed.map((one) => one.name).join(', ')}: {count(removed.reduce((sum, one) => sum + one.replicas_before, 0), 'replica')} will be stopped and removed. Volumes are kept.</p>
   </ConfirmDialog>
 {/if}
 
@@ -172,4 +186,6 @@
   .actions label { display: inline-flex; align-items: center; gap: var(--u2); min-width: 0; }
   .check { grid-template-columns: 20px minmax(0, 1fr); align-items: start; }
   .check input { margin: 3px 0 0; accent-color: var(--accent); }
+  #host-access-help { padding-left: var(--u6); }
+  pre { white-space: pre-wrap; padding: var(--u1) 0; }
 </style>

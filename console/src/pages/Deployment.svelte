@@ -29,9 +29,9 @@
   const reasons = $derived(one?.services.filter((service) => service.reason && !one.reason?.includes(service.reason)) ?? []);
   const facts = $derived<Fact[]>(one ? [
     { name: 'Project', value: of },
-    { name: 'Why', value: one.message || 'nothing was said' },
+    { name: 'Message', value: one.message || 'none' },
     { name: 'Started', value: started },
-    ...(took ? [{ name: 'Took', value: tookLong }] : []),
+    ...(took ? [{ name: 'Duration', value: tookLong }] : []),
   ] : []);
 
   async function abort(): Promise<void> {
@@ -47,37 +47,37 @@
 
 <div class="page">
   {#if watched.error?.status === 404 || watched.error?.status === 400}
-    <h1>There is no deployment {oneLine(id, 40)}.</h1>
-    <p>Its project may have been removed. <a href="/deployments">Go to the deployments</a></p>
+    <h1>Deployment {oneLine(id, 40)} not found</h1>
+    <p>Its project may have been removed. <a href="/deployments">View deployments</a></p>
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a>{#if one}{' / '}<a href={projectHref(one.project)}>{one.project}</a>{/if} / <a href="/deployments{one ? `?project=${encodeURIComponent(one.project)}` : ''}">Deployments</a></p>
       <h1>{one ? deploymentSentence(one) : `Deployment ${id}`}</h1>
       {#if one}<p><StatusMark kind="deployment" word={one.state} /></p>{/if}
     </header>
-    <Fault what="It could not be read" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
+    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one}
       {#if one.reason || reasons.length > 0}
         <Notice tone={one.state === 'done' || one.state === 'superseded' ? 'warn' : 'bad'} title={one.reason ?? 'A service failed.'}>
           {#each reasons as service (service.name)}<p>{service.name}: <bdi>{visible(service.reason ?? '')}</bdi></p>{/each}
-          <a href={logsHref(one.project)}>Look at the logs</a>
+          <a href={logsHref(one.project)}>View logs</a>
         </Notice>
       {/if}
       {#if one.state === 'running'}
         <div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton></div>
       {/if}
       <Section title="Services" aside={number(one.services.length)}><DeployedTable deployment={one} /></Section>
-      <Section title="What it is"><KeyValues {facts} /></Section>
+      <Section title="Details"><KeyValues {facts} /></Section>
       <AsCommand
         command="muster deployments show {shellQuote(id)}{isOver(one) ? '' : ' --wait'}" call={curl(window.location.origin, `${api.base}${deploymentPath(id)}`)}
         more={one.state === 'running' ? [{ name: 'abort', text: `muster deployments abort ${shellQuote(id)}` }] : []} />
-    {:else if !watched.error}<p class="muted" role="status">Reading the deployment</p>{/if}
+    {:else if !watched.error}<p class="muted" role="status">Loading deployment</p>{/if}
   {/if}
 </div>
 
 {#if asking && one}
-  <ConfirmDialog title="Abort deployment {one.id}?" action="Abort, {count(one.services.length, 'service')} go{one.services.length === 1 ? 'es' : ''} back" danger command="muster deployments abort {shellQuote(id)}" act={abort} onclose={() => (asking = false)}>
-    <p>Services go back to what they ran before, those that are done among them:</p>
-    <ul>{#each one.services as service (service.name)}<li>{service.name}: {stepWords(service)}, {service.from === null ? 'its replicas are stopped and removed' : service.from === service.to ? 'as before' : `back to release ${service.from}`}</li>{/each}</ul>
+  <ConfirmDialog title="Abort deployment {one.id}?" action="Abort and roll back {count(one.services.length, 'service')}" danger command="muster deployments abort {shellQuote(id)}" act={abort} onclose={() => (asking = false)}>
+    <p>All services are rolled back, including those already updated:</p>
+    <ul>{#each one.services as service (service.name)}<li>{service.name}: {stepWords(service)}, {service.from === null ? 'its replicas are stopped and removed' : service.from === service.to ? 'unchanged' : `back to release ${service.from}`}</li>{/each}</ul>
   </ConfirmDialog>
 {/if}

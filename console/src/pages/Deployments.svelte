@@ -25,11 +25,11 @@
   const sentence = $derived.by(() => {
     if (!list.value) return `Deployments${of}`;
     const { items, next } = list.value;
-    if (items.length === 0) return `There is no ${before ? 'older ' : ''}deployment${of}${before ? '' : ' yet'}.`;
+    if (items.length === 0) return `No ${before ? 'older ' : ''}deployments${of}${before ? '' : ' yet'}`;
     const open = items.filter((one) => !isOver(one)).length;
     const failed = items.filter((one) => one.state === 'rolled back').length;
-    const amount = next || before ? `${count(items.length, 'deployment')}${of} of more` : count(items.length, 'deployment') + of;
-    return `${amount}: ${open > 0 ? `${number(open)} under way` : 'none under way'}${failed > 0 ? `, ${number(failed)} rolled back` : ''}.`;
+    const amount = next || before ? `${count(items.length, 'deployment')}${of} on this page` : count(items.length, 'deployment') + of;
+    return `${amount}: ${open > 0 ? `${number(open)} in progress` : 'none in progress'}${failed > 0 ? `, ${number(failed)} rolled back` : ''}.`;
   });
   const more = (next: string): string => `/deployments?${new URLSearchParams({ ...(project ? { project } : {}), before: next })}`;
 </script>
@@ -41,13 +41,13 @@
     <p class="small"><a href="/services">Services</a>{#if project}{' / '}<a href={projectHref(project)}>{project}</a>{/if}</p>
     <h1>{sentence}</h1>
   </header>
-  <Fault what="The list could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  {#if project}<p class="small"><a href="/deployments">Those of all projects</a></p>{/if}
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  {#if project}<p class="small"><a href="/deployments">All projects</a></p>{/if}
   {#if list.value && list.value.items.length > 0}
     <DeploymentTable deployments={list.value.items} />
-    {#if list.value.next}<p><a class="button" href={more(list.value.next)}>Older ones</a></p>{/if}
+    {#if list.value.next}<p><a class="button" href={more(list.value.next)}>Older</a></p>{/if}
   {:else if list.value && !before}
-    <p>A deployment begins with a Compose file: <a href="/deploy{project ? `?project=${encodeURIComponent(project)}` : ''}">from here</a>, or in a shell.</p>
+    <p>Deploy a Compose file <a href="/deploy{project ? `?project=${encodeURIComponent(project)}` : ''}">in the console</a>, or use the CLI.</p>
     <CodeView text="muster deploy" name="command" numbers={false} />
   {/if}
   <AsCommand command="muster deployments list{project ? ` -p ${shellQuote(project)}` : ''}" call={curl(window.location.origin, `${api.base}/deployments${project ? `?project=${encodeURIComponent(project)}` : ''}`)} />

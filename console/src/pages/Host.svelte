@@ -42,27 +42,27 @@
   const name = $derived(oneLine(host?.name ?? asked));
   const online = $derived(host?.state === 'online');
   const facts = $derived<Fact[]>(host ? [
-    { name: 'Id', value: id },
-    { name: 'System', value: host.os },
+    { name: 'ID', value: id },
+    { name: 'OS', value: host.os },
     { name: 'Kernel', value: host.kernel },
-    { name: 'Processor', value: `${host.arch}, ${count(host.cpus, 'processor')}` },
+    { name: 'CPU', value: `${host.arch}, ${count(host.cpus, 'CPU')}` },
     { name: 'Memory', value: bytes(host.memory_bytes) },
     { name: 'Disk', value: bytes(host.disk_total_bytes) },
-    { name: 'Engine', value: host.engine ?? 'none answers' },
+    { name: 'Engine', value: host.engine ?? 'unavailable' },
     { name: 'Agent', value: host.agent_version },
     { name: 'Address', value: host.address, code: true },
-    { name: 'Machine id', value: host.machine_id, code: true },
-    { name: 'Clock', value: host.clock_skew_ms === null ? null : `${number(Math.abs(host.clock_skew_ms))} ms ${host.clock_skew_ms < 0 ? 'behind' : 'ahead'}` },
+    { name: 'Machine ID', value: host.machine_id, code: true },
+    { name: 'Clock skew', value: host.clock_skew_ms === null ? null : `${number(Math.abs(host.clock_skew_ms))} ms ${host.clock_skew_ms < 0 ? 'behind' : 'ahead'}` },
     { name: 'Joined', value: joined },
-    { name: 'Last heard', value: heard },
+    { name: 'Last seen', value: heard },
   ] : []);
-  const told = $derived(host?.in_sync ? 'It has applied all that it was told' : 'It has not applied what it was told last');
+  const told = $derived(host?.in_sync ? 'Desired state applied' : 'Desired state not applied yet');
   const command = $derived(shellQuote(host?.name ?? asked));
   const soon = (): void => watched.soon();
   let illAgents = $state(0);
 </script>
 
-{#snippet id()}{#if host}<span class="mono">{host.id}</span> <CopyButton text={host.id} what="host id" />{/if}{/snippet}
+{#snippet id()}{#if host}<span class="mono">{host.id}</span> <CopyButton text={host.id} what="host ID" />{/if}{/snippet}
 {#snippet joined()}{#if host}<Age time={host.joined_at} full />{/if}{/snippet}
 {#snippet heard()}{#if online}now{:else if host}<Age time={host.last_seen} full />{/if}{/snippet}
 
@@ -70,21 +70,21 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>There is no such host.</h1>
-    <p>It may have been removed or renamed: <code>{oneLine(asked)}</code>. <a href="/hosts">Go to the hosts</a></p>
+    <h1>Host not found</h1>
+    <p>It may have been removed or renamed: <code>{oneLine(asked)}</code>. <a href="/hosts">View hosts</a></p>
   {:else}
-    <Fault what={host ? 'The host could not be read again; what you see is old' : 'The host could not be read'} error={watched.error}><button type="button" class="button" onclick={soon}>Try again</button></Fault>
+    <Fault what={host ? 'Could not refresh the host; showing stale data' : 'Could not load the host'} error={watched.error}><button type="button" class="button" onclick={soon}>Try again</button></Fault>
     <header>
       <p class="small"><a href="/hosts">Hosts</a></p>
       <h1><bdi>{name}</bdi></h1>
       {#if host}
         <p>{hostSentence(host, clock.now, illAgents)}</p>
         <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} />{/each}</p>
-      {:else if !watched.error}<p class="muted" role="status">Reading the host</p>{/if}
+      {:else if !watched.error}<p class="muted" role="status">Loading host</p>{/if}
     </header>
     {#if host && watched.value}
       {#if host.problems.length > 0}
-        <Notice tone={online ? 'warn' : 'bad'} title="What is wrong there">
+        <Notice tone={online ? 'warn' : 'bad'} title="Problems">
           <ul>{#each problemsOf(host) as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul>
         </Notice>
       {/if}
@@ -93,23 +93,23 @@
         <div>
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>
           <Section title="Agents on this machine"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
-          <Section title="What it said"><HostLog {host} /></Section>
-          {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="What was done to it"><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
+          <Section title="Host log"><HostLog {host} /></Section>
+          {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History"><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
         </div>
         <div>
-          <Section title="Room" aside={online ? null : 'as it was last'}>
+          <Section title="Resources" aside={online ? null : 'last known'}>
             <dl>
               <dt>CPU</dt><dd><UseBar of="CPU" use={cpuUse(host)} old={!online} /></dd>
               <dt>Memory</dt><dd><UseBar of="Memory" use={memoryUse(host)} old={!online} /></dd>
               <dt>Disk</dt><dd><UseBar of="Disk" use={diskUse(host)} old={!online} /></dd>
             </dl>
           </Section>
-          <Section title="What it was told">
+          <Section title="Sync status">
             <p class="told">{told} <span class="muted">(generation {number(host.generation)})</span>.</p>
           </Section>
           <Section title="Labels"><HostLabels {host} etag={watched.value.etag} what="labels" ondone={() => watched.now()} /></Section>
-          <Section title="Paths that containers may see"><HostLabels {host} etag={watched.value.etag} what="paths" ondone={() => watched.now()} /></Section>
-          <Section title="Facts"><KeyValues {facts} /></Section>
+          <Section title="Allowed host paths"><HostLabels {host} etag={watched.value.etag} what="paths" ondone={() => watched.now()} /></Section>
+          <Section title="Details"><KeyValues {facts} /></Section>
         </div>
       </div>
       <AsCommand

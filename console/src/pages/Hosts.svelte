@@ -35,21 +35,21 @@
 
 <div class="page">
   <h1>{list.value ? hostsSentence(all) : 'Hosts'}</h1>
-  <Fault what="The hosts could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load hosts" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
   {#if all.length > 0}
     <div class="actions">
-      <label>Search <input class="field" type="search" data-search value={text} placeholder="name, label, system, address" oninput={(event) => filtered({ q: event.currentTarget.value }, true)} autocomplete="off" spellcheck="false" /></label>
+      <label>Search <input class="field" type="search" data-search value={text} placeholder="name, label, OS, address" oninput={(event) => filtered({ q: event.currentTarget.value }, true)} autocomplete="off" spellcheck="false" /></label>
       <label>Show
         <select class="field" value={show} onchange={(event) => filtered({ show: event.currentTarget.value })}>
           <option value="">all</option>
-          {#each SHOWN as word (word)}<option>{word}</option>{/each}
+          {#each SHOWN as word (word)}<option value={word}>{word === 'needs you' ? 'needs attention' : word}</option>{/each}
         </select>
       </label>
       <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add a host</ActButton>
       {#if session.whyNot('operator')}<a href="/hosts/add">Join tokens</a>{/if}
     </div>
-    {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No host matches. <a href="/hosts">Show all hosts</a></p>{/if}
+    {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No matching hosts <a href="/hosts">Show all hosts</a></p>{/if}
     {#if found.length < all.length && found.length > 0}<p class="muted small">{number(found.length)} of {count(all.length, 'host')}. <a href="/hosts">Show all</a></p>{/if}
   {/if}
   <AsCommand command="muster hosts list" call={curl(window.location.origin, `${api.base}/hosts`)} more={[{ name: 'add', text: 'muster hosts add' }, { name: 'tokens', text: 'muster hosts tokens list' }]} />

@@ -59,11 +59,11 @@
   const away = $derived([...new Set(all.flatMap((one) => one.replicas.filter((replica) => !replica.host_online).map((replica) => replica.host)))]);
   const what = $derived(service ? `${project}/${service}` : project);
   const sentence = $derived.by(() => {
-    if (project === '') return 'Logs of what?';
+    if (project === '') return 'Logs';
     const of = `of ${oneLine(what, 120)}`;
-    if (follower.status === 'none') return list.value ? `No replica ${of} is there to print anything.` : `Logs ${of}`;
-    if (follower.paused) return `Lines ${of}, paused: ${count(follower.waiting, 'new line')} since.`;
-    return `${contains ? `Lines ${of} with “${oneLine(contains, 60)}”` : `What ${service ? 'the replicas' : 'all replicas'} ${of} print`}${follower.status === 'lost' ? ', interrupted' : ''}.`;
+    if (follower.status === 'none') return list.value ? `No replicas ${of} to stream logs from.` : `Logs ${of}`;
+    if (follower.paused) return `Logs ${of}, paused: ${count(follower.waiting, 'new line')}.`;
+    return `${contains ? `Logs ${of} containing “${oneLine(contains, 60)}”` : `Logs ${of}`}${follower.status === 'lost' ? ', interrupted' : ''}.`;
   });
 
   function ask(change: Record<string, string>): void {
@@ -92,27 +92,27 @@
     <h1>{sentence}</h1>
   </header>
   {#if project === ''}
-    <p>Logs are those of a project or of a service: <a href="/services">choose one</a>.</p>
+    <p>Logs are shown per project or service: <a href="/services">choose one</a>.</p>
   {:else}
     {#if service}
-      <PartsNav label="Parts of the service" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs', here: true }, { href: logsHref(project), name: 'Logs of the whole project' }]} />
+      <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs', here: true }, { href: logsHref(project), name: 'Project logs' }]} />
     {:else}
-      <PartsNav label="Parts of the project" parts={[{ href: projectHref(project), name: 'Project' }, { href: logsHref(project), name: 'Logs', here: true }, { href: `/deployments?project=${encodeURIComponent(project)}`, name: 'Deployments' }]} />
+      <PartsNav label="Project pages" parts={[{ href: projectHref(project), name: 'Project' }, { href: logsHref(project), name: 'Logs', here: true }, { href: `/deployments?project=${encodeURIComponent(project)}`, name: 'Deployments' }]} />
     {/if}
-    <Fault what={list.error?.status === 404 ? 'It is not there' : 'It could not be read'} error={list.error} />
-    {#if left.length > 0}<Notice tone="warn" title="Lines of {count(most, 'service')} of {number(all.length)}: over plain HTTP a browser follows no more at once.">Without lines here: {#each left as one, at (one.id)}{at > 0 ? ', ' : ''}<a href={logsHref(project, one.name)}>{one.name}</a>{/each}</Notice>{/if}
-    {#if away.length > 0}<Notice tone="warn" title="{away.map((host) => oneLine(host, 60)).join(', ')} {away.length === 1 ? 'is' : 'are'} not connected: lines from there are missing." />{/if}
+    <Fault what={list.error?.status === 404 ? 'Could not load logs' : 'Could not load data'} error={list.error} />
+    {#if left.length > 0}<Notice tone="warn" title="Showing {count(most, 'service')} of {number(all.length)}: browsers limit concurrent streams over plain HTTP.">Not shown: {#each left as one, at (one.id)}{at > 0 ? ', ' : ''}<a href={logsHref(project, one.name)}>{one.name}</a>{/each}</Notice>{/if}
+    {#if away.length > 0}<Notice tone="warn" title="{away.map((host) => oneLine(host, 60)).join(', ')} {away.length === 1 ? 'is' : 'are'} not connected: some logs are missing." />{/if}
     <div class="actions">
-      <label><span class="visually-hidden">Only lines with</span><input class="field" type="search" data-search placeholder="Only lines with  ( / )" value={contains} oninput={search} autocomplete="off" spellcheck="false" /></label>
-      <label>Last <select class="field" value={String(tail)} onchange={(event) => ask({ tail: event.currentTarget.value })}>{#each [...new Set([20, 100, 500, tail])].sort((one, other) => one - other) as amount (amount)}<option value={String(amount)}>{amount}</option>{/each}</select> lines{service ? '' : ' of each service'}</label>
-      {#if follower.paused}<button type="button" class="button primary" onclick={() => follower.resume()}>Go on{follower.waiting > 0 ? ` with ${count(follower.waiting, 'new line')}` : ''}</button>
+      <label><span class="visually-hidden">Filter logs</span><input class="field" type="search" data-search placeholder="Filter logs ( / )" value={contains} oninput={search} autocomplete="off" spellcheck="false" /></label>
+      <label>Last <select class="field" value={String(tail)} onchange={(event) => ask({ tail: event.currentTarget.value })}>{#each [...new Set([20, 100, 500, tail])].sort((one, other) => one - other) as amount (amount)}<option value={String(amount)}>{amount}</option>{/each}</select> lines{service ? '' : ' per service'}</label>
+      {#if follower.paused}<button type="button" class="button primary" onclick={() => follower.resume()}>Resume{follower.waiting > 0 ? ` with ${count(follower.waiting, 'new line')}` : ''}</button>
       {:else}<button type="button" class="button" onclick={() => follower.pause()}>Pause</button>{/if}
       <span class="state small" role="status">
         {#if follower.status === 'live'}<span class="muted">following</span>
-        {:else if follower.status === 'lost'}<span class="lost">interrupted{follower.lostAt ? ` for ${span(clock.now - follower.lostAt)}` : ''}, trying again</span>
+        {:else if follower.status === 'lost'}<span class="lost">interrupted{follower.lostAt ? ` for ${span(clock.now - follower.lostAt)}` : ''}, reconnecting</span>
         {:else if follower.status === 'connecting'}<span class="muted">connecting</span>{/if}
       </span>
-      <label class="check"><input type="checkbox" bind:checked={times} /> Times</label>
+      <label class="check"><input type="checkbox" bind:checked={times} /> Timestamps</label>
     </div>
     {#if replicas.length > 1}
       <fieldset class="small">
@@ -121,10 +121,10 @@
       </fieldset>
     {/if}
     {#each follower.notes as note (note)}<p class="muted small" role="status">{visible(note)}</p>{/each}
-    <LogLines lines={shown} {replicas} {times} {contains} label="Lines of {what}" />
+    <LogLines lines={shown} {replicas} {times} {contains} label="Logs of {what}" />
     <p class="muted small">
-      {#if shown.length === 0}{contains ? 'No line with this text yet.' : follower.status === 'none' ? '' : 'Nothing printed yet.'}
-      {:else}{count(shown.length, 'line')}{follower.cut > 0 ? `; the newest ${number(KEPT)} are kept here, the hosts have more` : ''}.{times ? '' : ' The time of a line shows on hover.'}{/if}
+      {#if shown.length === 0}{contains ? 'No matching lines yet' : follower.status === 'none' ? '' : 'No logs yet'}
+      {:else}{count(shown.length, 'line')}{follower.cut > 0 ? `; showing the latest ${number(KEPT)}, older lines remain on the hosts` : ''}.{times ? '' : ' Hover over a line for its timestamp.'}{/if}
     </p>
     <AsCommand command="muster logs {shellQuote(what)} -f{flags}" call={curl(window.location.origin, `${api.base}${servicePath(project, service || all[0]?.name || 'SERVICE')}/logs?follow=true`)} />
   {/if}

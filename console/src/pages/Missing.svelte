@@ -6,6 +6,6 @@
 
 <svelte:head><title>Not found · Muster</title></svelte:head>
 
-<h1>There is no such page.</h1>
-<p class="muted">Nothing is at <code>{oneLine(router.path)}</code>.</p>
+<h1>Page not found</h1>
+<p class="muted">No page exists at <code>{oneLine(router.path)}</code>.</p>
 <p><a href="/">Go to the overview</a></p>

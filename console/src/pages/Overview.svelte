@@ -28,7 +28,7 @@
   const waiting = $derived(seen?.rollouts ?? []);
   const server = $derived<Fact[]>([
     { name: 'Version', value: seen?.version ?? null },
-    { name: 'Up for', value: seen ? span(seen.uptime_seconds * 1000) : null },
+    { name: 'Uptime', value: seen ? span(seen.uptime_seconds * 1000) : null },
     { name: 'Agents connect to', value: seen?.opamp_endpoint ? endpoint : null, code: true },
     { name: 'CA fingerprint', value: seen?.ca_fingerprint ? fingerprint : null, code: true },
   ]);
@@ -43,7 +43,7 @@
 <div class="page">
   {#if !seen}
     <h1>Overview</h1>
-    <p class="muted" role="status">Reading the figures</p>
+    <p class="muted" role="status">Loading overview</p>
   {:else if seen.agents.total === 0}
     <h1>{fleetSentence(seen.agents)}</h1>
     <div class="parts">
@@ -89,7 +89,7 @@
               <a href={failure.agents === 1 ? agentHref(failure.example) : '/agents?config_state=failed'}>{count(failure.agents, 'agent')}</a>
               <span><bdi>{visible(failure.error)}</bdi></span>
             </div>
-          {:else}<p class="muted small">No agent says that it could not apply its configuration.</p>{/each}
+          {:else}<p class="muted small">No configuration failures</p>{/each}
         </Section>
       </div>
       <div class="column">

@@ -34,22 +34,22 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>There is no project {oneLine(name, 60)}.</h1>
-    <p><a href={again}>Deploy one of this name</a>, or <a href="/services">go to the services</a>.</p>
+    <h1>Project {oneLine(name, 60)} not found</h1>
+    <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a></p>
-      <h1>{project ? (project.services.length > 0 ? `Project ${name}: ${servicesSentence(project.services).replace(/^(All|The)/, (word) => word.toLowerCase())}` : `Nothing runs of project ${name}.`) : `Project ${name}`}</h1>
+      <h1>{project ? (project.services.length > 0 ? `Project ${name}: ${servicesSentence(project.services).replace(/^All/, 'all')}` : `Project ${name} has no services.`) : `Project ${name}`}</h1>
     </header>
-    <PartsNav label="Parts of the project" parts={[{ href: projectHref(name), name: 'Project', here: true }, { href: logsHref(name), name: 'Logs' }, { href: `/deployments?project=${encodeURIComponent(name)}`, name: 'Deployments' }]} />
-    <Fault what="It could not be read" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
+    <PartsNav label="Project pages" parts={[{ href: projectHref(name), name: 'Project', here: true }, { href: logsHref(name), name: 'Logs' }, { href: `/deployments?project=${encodeURIComponent(name)}`, name: 'Deployments' }]} />
+    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if project}
       {#if project.deployment}
-        <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>See how it goes</a></Notice>
+        <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
-      <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(again)}>Deploy again</ActButton></div>
+      <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton></div>
       <Section title="Services" aside={number(project.services.length)}>
-        {#if project.services.length > 0}<ServiceTable services={project.services} {deployments} caption="Services of {name}" />{:else}<p class="muted small">There is none.</p>{/if}
+        {#if project.services.length > 0}<ServiceTable services={project.services} {deployments} caption="Services of {name}" />{:else}<p class="muted small">None yet</p>{/if}
       </Section>
       <div class="two">
         <div>
@@ -58,22 +58,22 @@
             {#if project.volumes.length > 0}
               <table class="list">
                 <caption class="visually-hidden">Volumes of {name}</caption>
-                <thead><tr><th scope="col">Name</th><th scope="col">Host</th><th scope="col">Use</th></tr></thead>
+                <thead><tr><th scope="col">Name</th><th scope="col">Host</th><th scope="col">Status</th></tr></thead>
                 <tbody>
                   {#each project.volumes as volume (`${volume.name} ${volume.host}`)}
-                    <tr><td>{volume.name}</td><td><a href={hostHref({ name: volume.host })}><bdi>{oneLine(volume.host, 60)}</bdi></a></td><td>{#if volume.used}used{:else}<span class="muted">kept, used by nobody</span>{/if}</td></tr>
+                    <tr><td>{volume.name}</td><td><a href={hostHref({ name: volume.host })}><bdi>{oneLine(volume.host, 60)}</bdi></a></td><td>{#if volume.used}in use{:else}<span class="muted">unused</span>{/if}</td></tr>
                   {/each}
                 </tbody>
               </table>
-            {:else}<p class="muted small">There is none.</p>{/if}
+            {:else}<p class="muted small">None yet</p>{/if}
           </Section>
         </div>
-        <div><Section title="Last deployments"><DeploymentTable deployments={deployments.slice(0, 8)} small /></Section></div>
+        <div><Section title="Recent deployments"><DeploymentTable deployments={deployments.slice(0, 8)} small /></Section></div>
       </div>
       <RemoveProject {project} />
       <AsCommand
         command="muster projects show {shellQuote(name)}" call={curl(window.location.origin, `${api.base}${projectPath(name)}`)}
-        more={[{ name: 'secrets', text: `muster secrets list ${shellQuote(name)}` }, { name: 'set one', text: `muster secrets set ${shellQuote(`${name}/NAME`)} < FILE` }, { name: 'remove', text: `muster projects rm ${shellQuote(name)}` }]} />
-    {:else if !watched.error}<p class="muted" role="status">Reading the project</p>{/if}
+        more={[{ name: 'secrets', text: `muster secrets list ${shellQuote(name)}` }, { name: 'set a secret', text: `muster secrets set ${shellQuote(`${name}/NAME`)} < FILE` }, { name: 'remove', text: `muster projects rm ${shellQuote(name)}` }]} />
+    {:else if !watched.error}<p class="muted" role="status">Loading project</p>{/if}
   {/if}
 </div>

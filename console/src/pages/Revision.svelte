@@ -45,27 +45,27 @@
       <p class="muted small">Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />. Hash <code>{seen.revision.hash.slice(0, 16)}</code> <CopyButton text={seen.revision.hash} what="hash" /></p>
     {/if}
   </header>
-  <Fault what="The revision could not be read" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
+  <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
   {#if seen}
     <div class="actions">
       <a class="button primary" href="/new-assignment?config={encodeURIComponent(name)}&revision={number}">Assign this revision</a>
-      <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from here'}</ActButton>
+      <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from this revision'}</ActButton>
     </div>
     <Section title={against > 0 ? `Compared with revision ${against}` : 'The first revision'}>
       {#if seen.history.length > 1}
         <label class="small">Compare with
           <select class="field" value={String(against)} onchange={(event) => router.go(`${configHref(name, number)}?against=${event.currentTarget.value}`, true)}>
-            {#if against < 1}<option value="0">nothing</option>{/if}
+            {#if against < 1}<option value="0">none</option>{/if}
             {#each seen.history.filter((one) => one.number !== number) as one (one.number)}<option value={String(one.number)}>revision {one.number}: {oneLine(one.message, 50)}</option>{/each}
           </select>
         </label>
       {/if}
       {#if seen.diff}
         <div class="compare">
-          <div><h3>By meaning</h3><ChangeList changes={seen.diff.changes} /></div>
-          <div><h3>By line</h3><DiffView diff={seen.diff} /></div>
+          <div><h3>Semantic diff</h3><ChangeList changes={seen.diff.changes} /></div>
+          <div><h3>Line diff</h3><DiffView diff={seen.diff} /></div>
         </div>
-      {:else}<p class="muted small">There is none before it.</p>{/if}
+      {:else}<p class="muted small">No earlier revision</p>{/if}
     </Section>
     <Section title="Files" aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
     <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />

@@ -50,16 +50,16 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>There is no service {oneLine(full, 120)}.</h1>
-    <p>It may have been removed. <a href="/services">Go to the services</a></p>
+    <h1>Service {oneLine(full, 120)} not found</h1>
+    <p>It may have been removed. <a href="/services">View services</a></p>
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>
       <h1>{service ? `${fullName(service)} ${stateWords(service)}.` : full}</h1>
       {#if service}<p><StatusMark kind="service" word={service.state} /></p>{/if}
     </header>
-    <PartsNav label="Parts of the service" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }]} />
-    <Fault what="It could not be read" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
+    <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }]} />
+    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if service && seen}
       {#if last && (!isOver(last) || last.state === 'rolled back')}
         <Notice tone={last.state === 'running' ? 'info' : last.state === 'rolling back' ? 'warn' : 'bad'} title={deploymentSentence(last)}>
@@ -73,12 +73,12 @@
       <div class="two">
         <div>
           <Section title="Releases" aside={number(seen.releases.length)}>
-            {#if seen.releases.length > 0}<ReleaseList releases={seen.releases} why={session.whyNot('operator')} onback={(release) => (back = release)} />{:else}<p class="muted small">There is none yet.</p>{/if}
+            {#if seen.releases.length > 0}<ReleaseList releases={seen.releases} why={session.whyNot('operator')} onback={(release) => (back = release)} />{:else}<p class="muted small">None yet</p>{/if}
           </Section>
         </div>
         <div>
-          <Section title="What it is"><KeyValues {facts} /></Section>
-          <Section title="Last deployments">
+          <Section title="Details"><KeyValues {facts} /></Section>
+          <Section title="Recent deployments">
             <DeploymentTable deployments={seen.deployments.slice(0, 5)} small />
           </Section>
         </div>
@@ -90,6 +90,6 @@
           { name: 'releases', text: `muster services releases ${shellQuote(full)}` }, { name: 'roll back', text: `muster services rollback ${shellQuote(full)}` },
           { name: 'remove', text: `muster services rm ${shellQuote(full)}` },
         ]} />
-    {:else if !watched.error}<p class="muted" role="status">Reading the service</p>{/if}
+    {:else if !watched.error}<p class="muted" role="status">Loading service</p>{/if}
   {/if}
 </div>

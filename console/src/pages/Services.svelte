@@ -38,9 +38,9 @@
 <div class="page">
   <header>
     <h1>{list.value ? servicesSentence(all) : 'Services'}</h1>
-    <p class="muted">A project is what one Compose file describes: services, each with replicas on hosts.</p>
+    <p class="muted">A project is the set of services in one Compose file. Each service runs replicas on hosts.</p>
   </header>
-  <Fault what="The list could not be read" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   <div class="actions">
     {#if all.length > 0}<label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>{/if}
     <ActButton look="primary" onclick={() => router.go('/deploy')} why={session.whyNot('operator')}>Deploy</ActButton>
@@ -50,17 +50,17 @@
   {#each shown as project (project.name)}
     <Section title={project.name} aside={count(project.services.length, 'service')}>
       {#if project.deployment}
-        <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>See how it goes</a></Notice>
+        <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
       {#if project.services.length > 0}
         <ServiceTable services={project.services} deployments={list.value?.deployments.filter((one) => one.project === project.name) ?? []} caption="Services of {project.name}" />
-      {:else}<p class="muted small">Nothing is deployed here{project.volumes.length > 0 ? `; ${count(project.volumes.length, 'volume')} ${project.volumes.length === 1 ? 'is' : 'are'} kept` : ''}.</p>{/if}
-      <p class="links small"><a href={projectHref(project.name)}>Project {project.name}</a> <a href={logsHref(project.name)}>Logs</a> <a href="/deploy?project={encodeURIComponent(project.name)}">Deploy again</a> <a href="/deployments?project={encodeURIComponent(project.name)}">Deployments</a></p>
+      {:else}<p class="muted small">No services deployed{project.volumes.length > 0 ? `; ${count(project.volumes.length, 'volume')} ${project.volumes.length === 1 ? 'is' : 'are'} kept` : ''}.</p>{/if}
+      <p class="links small"><a href={projectHref(project.name)}>Project {project.name}</a> <a href={logsHref(project.name)}>Logs</a> <a href="/deploy?project={encodeURIComponent(project.name)}">Redeploy</a> <a href="/deployments?project={encodeURIComponent(project.name)}">Deployments</a></p>
     </Section>
   {:else}
-    {#if list.value && q}<p class="muted">No service matches. <a href="/services">Show all services</a></p>
+    {#if list.value && q}<p class="muted">No matching services <a href="/services">Show all services</a></p>
     {:else if list.value}
-      <p>Put this into <code>compose.yaml</code> and run <code>muster deploy</code> beside it, or <a href="/deploy">deploy it from here</a>. It needs a host: <a href="/hosts">Hosts</a> has them, or says how to get one.</p>
+      <p>Save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory, or <a href="/deploy">deploy it in the console</a>. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
       <CodeView text={FIRST_COMPOSE} name="compose.yaml" numbers={false} />
       <CodeView text="muster deploy" name="command" numbers={false} />
     {/if}

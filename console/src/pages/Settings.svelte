@@ -27,7 +27,7 @@
     </Section>
     <Section title="Enrolment tokens"><EnrolTokens /></Section>
     <Section title="API tokens"><ApiTokens /></Section>
-    <Section title="Registries that hosts pull images from"><RegistryList /></Section>
+    <Section title="Registry credentials"><RegistryList /></Section>
     <Section title="Your password"><PasswordForm /></Section>
   </div>
   <AsCommand

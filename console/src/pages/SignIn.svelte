@@ -19,17 +19,17 @@
     try {
       await session.signIn(username, password);
     } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'fault in the console', String(cause));
+      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
       password = '';
     }
     busy = false;
   }
 
   function advice(cause: ApiError): string {
-    if (cause.status === 401 || cause.status === 403) return 'The name or the password is wrong.';
-    if (cause.status === 429) return `Too many tries. Wait ${cause.retryAfter ?? 60} s and try again.`;
-    if (cause.status === 0) return 'The server does not answer. Is it running?';
-    return 'Signing in failed.';
+    if (cause.status === 401 || cause.status === 403) return 'Incorrect user name or password.';
+    if (cause.status === 429) return `Too many attempts. Wait ${cause.retryAfter ?? 60} s and try again.`;
+    if (cause.status === 0) return 'Server unreachable. Check that it is running.';
+    return 'Sign-in failed.';
   }
 </script>
 
@@ -49,8 +49,8 @@
     <button type="submit" class="button primary" disabled={busy}>{busy ? 'Signing in' : 'Sign in'}</button>
   </form>
   <section>
-    <h2>First time here, or login lost?</h2>
-    <p class="muted">The first start of the server prints a login once. To make a new one, run this on the server's machine, with the data directory of the server:</p>
+    <h2>First sign-in or lost password?</h2>
+    <p class="muted">The server prints the admin password once, on first start. To reset it, run this on the server with its data directory:</p>
     <p class="command"><code>{RESET}</code><CopyButton text={RESET} what="command" /></p>
   </section>
 </main>

@@ -11,7 +11,7 @@ test('a wrong password is said, kept out of the field, and the way to a new logi
   await fireEvent.input(getByLabelText('User name'), { target: { value: 'admin' } });
   await fireEvent.input(getByLabelText('Password'), { target: { value: 'wrong' } });
   await fireEvent.submit(getByRole('button', { name: 'Sign in' }).closest('form')!);
-  await findByText('The name or the password is wrong.');
+  await findByText('Incorrect user name or password.');
   expect((getByLabelText('Password') as HTMLInputElement).value).toBe('');
   getByText('muster admin reset-login --data-dir DIRECTORY');
 });
