@@ -311,7 +311,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
 
     plane.must("hosts", "set", ground.host.name, "--adopting=false", "--yes")
     wait_for("what the control plane knows, and nothing else", lambda: pages() == ("v1", None) and not ground.ours("new", running=False), 60)
-    check(ground.one("kept", "web")["Config"]["Image"].endswith("lab/web:v1"), "the release of the back-up runs")
+    equal(ground.one("kept", "web")["Image"], ground.host.engine.call("GET", "/images/lab/web:v1/json")["Id"], "the image of the backup")
     equal(len(ground.ours("kept", running=False)), 1, "containers of it")
     equal(ground.page(LATER), "v2", "the project of the time in between")
     wait_for("a host in sync", lambda: plane.host(ground.host.name)["in_sync"], 30)
