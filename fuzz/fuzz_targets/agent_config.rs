@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use model::config::{ConfigFile, ConfigFiles, check, drift};
-use model::{redact, secret};
+use agent_config::{ConfigFile, ConfigFiles, check, drift};
+use agent_config::{redact, secret};
 
 fuzz_target!(|texts: (&str, &str, bool)| {
     let (text, other, json) = texts;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use libfuzzer_sys::fuzz_target;
-use model::compose::{self, Input, Severity, SourceFile};
+use compose::{Input, Severity, SourceFile};
 use model::service::ServiceSpec;
 
 fuzz_target!(|texts: (&str, &str)| {

@@ -127,7 +127,7 @@ struct Names;
 impl Resolve for Names {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
-            let found = names::addresses(name.as_str()).await?;
+            let found = outbound::dns::addresses(name.as_str()).await?;
             // The port is that of the URL.
             Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
         })

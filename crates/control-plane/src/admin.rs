@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use server_base::clock;
 use store::{AuditEntry, Expected, OpenOptions, Store, StoreError, UserChange};
 
-use crate::clock;
 use crate::setup::{ADMIN, SetupError, new_password};
 
 /// Why a login cannot be reset.

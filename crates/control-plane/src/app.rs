@@ -6,40 +6,27 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use opamp_proto::ServerCapabilities;
-use opamp_proto::server::SessionSettings;
-use opamp_proto::wire::ServerCapabilities as Bit;
-use opamp_server::{Server, Settings, TlsSource};
+use fleet::OPAMP_PATH;
+use server_base::auth::{LoginThrottle, Passwords};
+use server_base::ca::CertificateSource;
+use server_base::events::Hub;
+use server_base::http::context::{About, Inner};
+use server_base::http::serve::serve;
+use server_base::secrets::Sealer;
 use store::Store;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::auth::{LoginThrottle, Passwords};
-use crate::ca::CertificateSource;
 use crate::config::{Config, TlsChoice};
-use crate::configs::Configs;
-use crate::events::Hub;
-use crate::fleet::Fleet;
-use crate::hosts::LiveHosts;
-use crate::hosts::install::Agents;
-use crate::http::{About, Context, ContextInner, Readiness, Streams, router, serve};
+use crate::http::{Context, router};
 use crate::listen::Listeners;
-use crate::opamp::{Census, Credentials, Endpoint, Outgoing, Watched, WriteBehind};
-use crate::secrets::Sealer;
-use crate::services::{Services, controller};
 use crate::setup::{self, Ready};
-use crate::tasks::{Tasks, stopped};
 
 pub use crate::setup::{FirstStart, SetupError as BuildError};
 
-/// The path of the OpAMP endpoint (MODEL-7).
-const OPAMP_PATH: &str = "/v1/opamp";
-/// How long agents may take to close at shutdown; the whole stop is bounded by ten seconds.
-const CLOSE_AGENTS: Duration = Duration::from_secs(4);
-/// How long hosts may take, after that.
+/// How long hosts may take to disconnect at shutdown.
 const CLOSE_HOSTS: Duration = Duration::from_secs(2);
 
 /// A server that is ready to serve.
@@ -47,15 +34,11 @@ const CLOSE_HOSTS: Duration = Duration::from_secs(2);
 pub struct App {
     config: Config,
     store: Store,
-    server: Server<Endpoint>,
-    credentials: Arc<Credentials>,
     sealer: Sealer,
     certificates: Option<Arc<CertificateSource>>,
-    outgoing: Arc<Outgoing>,
     hub: Arc<Hub>,
-    configs: Arc<Configs>,
-    services: Arc<Services>,
-    census: Arc<Census>,
+    fleet: fleet::Runtime,
+    hosting: hosting::Runtime,
     first_start: FirstStart,
     restored_at: Option<String>,
 }
@@ -83,46 +66,27 @@ pub struct Addresses {
 impl App {
     /// Opens the data directory, or makes what is missing in it.
     pub async fn build(config: Config) -> Result<Self, BuildError> {
-        let Ready { store, credentials, sealer, certificates, first_start, restored_at } =
-            setup::prepare(&config).await?;
-        let counts = store.agent_counts().await?;
-        let census = Arc::new(Census::new(counts.total + counts.replaced, config.max_agents));
-        let epoch = store.server_epoch();
-        let (credentials, outgoing) = (Arc::new(credentials), Arc::new(Outgoing::default()));
-        let hub = Arc::new(Hub::new(epoch.0));
-        let configs = Arc::new(Configs::load(store.clone(), sealer.clone(), hub.clone()).await?);
-        let (live, ranges) = (Arc::new(LiveHosts::default()), config.ranges);
-        let services = Services::load(store.clone(), sealer.clone(), hub.clone(), live, ranges).await?;
-        let endpoint = Endpoint {
-            store: store.clone(),
-            credentials: credentials.clone(),
-            outgoing: outgoing.clone(),
-            hub: hub.clone(),
-            configs: configs.clone(),
-            census: census.clone(),
-            counters: Arc::default(),
-            proxies: config.trusted_proxies.clone(),
-            epoch,
-            sessions: AtomicU64::new(0),
-            watched: Watched::default(),
+        let Ready { store, sealer, certificates, first_start, restored_at } = setup::prepare(&config).await?;
+        let hub = Arc::new(Hub::new(store.server_epoch().0));
+        let settings = fleet::Settings {
+            max_agents: config.max_agents,
+            max_message: config.max_message,
+            trusted_proxies: config.trusted_proxies.clone(),
+            write_behind: config.write_behind,
+            agent_expiry: config.agent_expiry,
+            rollout_patience: config.rollout_patience,
         };
-        let server = Server::new(endpoint, settings(&config));
+        let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;
+        let hosting = hosting::Runtime::load(
+            store.clone(),
+            sealer.clone(),
+            hub.clone(),
+            &config.data_dir,
+            config.ranges,
+        )
+        .await?;
         let certificates = certificates.map(Arc::new);
-        Ok(Self {
-            config,
-            store,
-            server,
-            credentials,
-            sealer,
-            certificates,
-            outgoing,
-            hub,
-            configs,
-            services,
-            census,
-            first_start,
-            restored_at,
-        })
+        Ok(Self { config, store, sealer, certificates, hub, fleet, hosting, first_start, restored_at })
     }
 
     /// What is to be shown once.
@@ -170,63 +134,31 @@ impl App {
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), ServeError> {
         let (stop, stopping) = watch::channel(false);
-        let (end, ending) = watch::channel(false);
-        let about = self.about(&listeners)?;
-        let threads = self.serve_agents(listeners.opamp, &stopping, &ending)?;
-        let writer = tokio::spawn(self.write_behind().run(ending.clone()));
-        self.tasks().start(&stopping);
-        if let Some(queue) = self.services.take_queue() {
-            tokio::spawn(controller::run(self.services.clone(), queue, stopping.clone()));
-        }
+        let base = self.context(self.about(&listeners)?, stopping.clone());
+        let agents = self.fleet.start(&base, listeners.opamp)?;
+        self.hosting.start(&base);
+        server_base::start(&base);
+        let router = router(Context {
+            base,
+            fleet: self.fleet,
+            hosting: self.hosting.clone(),
+            readiness: Arc::default(),
+            public_metrics: self.config.public_metrics,
+        });
         let tls = self.certificates.as_ref().map(|source| source.server_config(&[b"h2", b"http/1.1"]));
         let console = TcpListener::from_std(listeners.console)?;
-        let console = tokio::spawn(serve(
-            console,
-            tls.transpose()?,
-            router(self.context(about, stopping.clone())),
-            stopping,
-        ));
+        let console = tokio::spawn(serve(console, tls.transpose()?, router, stopping));
         listening();
+
         shutdown.await;
         tracing::info!("stopping");
         stop.send_replace(true);
-        self.server.close(CLOSE_AGENTS).await;
+        agents.close_connections().await;
         let _ = console.await;
-        let _ = tokio::time::timeout(CLOSE_HOSTS, self.services.live.all_gone()).await;
-        end.send_replace(true);
-        let _ = writer.await;
-        let store = self.store.clone();
-        let _ = tokio::task::spawn_blocking(move || {
-            store.close();
-            threads.into_iter().for_each(|thread| drop(thread.join()));
-        })
-        .await;
+        let _ = tokio::time::timeout(CLOSE_HOSTS, self.hosting.disconnected()).await;
+        agents.finish().await;
+        let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
         Ok(())
-    }
-
-    /// One thread for each socket. A thread lives until `ending`, since its connections live on it.
-    fn serve_agents(
-        &self,
-        sockets: Vec<std::net::TcpListener>,
-        stopping: &watch::Receiver<bool>,
-        ending: &watch::Receiver<bool>,
-    ) -> Result<Vec<JoinHandle<()>>, ServeError> {
-        let config =
-            self.certificates.as_ref().map(|source| source.server_config(&[b"http/1.1"])).transpose()?;
-        let tls = config.map(|config| -> TlsSource { Arc::new(move || config.clone()) });
-        let mut threads = Vec::new();
-        for (number, socket) in sockets.into_iter().enumerate() {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let agents = AgentThread {
-                server: self.server.clone(),
-                tls: tls.clone(),
-                stopping: stopping.clone(),
-                ending: ending.clone(),
-            };
-            let body = move || runtime.block_on(agents.run(socket));
-            threads.push(std::thread::Builder::new().name(format!("agents-{number}")).spawn(body)?);
-        }
-        Ok(threads)
     }
 
     fn about(&self, listeners: &Listeners) -> io::Result<About> {
@@ -242,102 +174,22 @@ impl App {
         })
     }
 
-    fn context(&self, about: About, stopping: watch::Receiver<bool>) -> Context {
-        let (store, server) = (self.store.clone(), self.server.clone());
-        Context::new(ContextInner {
-            fleet: Fleet::new(
-                store.clone(),
-                server.clone(),
-                self.census.clone(),
-                self.hub.clone(),
-                self.configs.clone(),
-            ),
-            store,
-            server,
-            credentials: self.credentials.clone(),
+    fn context(&self, about: About, stopping: watch::Receiver<bool>) -> server_base::Context {
+        server_base::Context::new(Inner {
+            store: self.store.clone(),
             sealer: self.sealer.clone(),
             less_access: watch::Sender::new(0),
             hub: self.hub.clone(),
-            configs: self.configs.clone(),
-            services: self.services.clone(),
-            agents: Arc::new(Agents::new(&self.config.data_dir, self.config.ranges.networks)),
             passwords: Passwords::new(),
             throttle: LoginThrottle::default(),
+            logins_failed: AtomicU64::new(0),
             proxies: self.config.trusted_proxies.clone(),
-            streams: Arc::new(Streams::default()),
-            readiness: Readiness::default(),
-            public_metrics: self.config.public_metrics,
+            streams: Arc::default(),
             certificates: self.certificates.clone(),
             started: Instant::now(),
             stopping,
             about,
         })
-    }
-
-    fn write_behind(&self) -> WriteBehind {
-        WriteBehind {
-            store: self.store.clone(),
-            server: self.server.clone(),
-            outgoing: self.outgoing.clone(),
-            hub: self.hub.clone(),
-            interval: self.config.write_behind,
-            kept: Vec::new(),
-        }
-    }
-
-    fn tasks(&self) -> Tasks {
-        Tasks {
-            store: self.store.clone(),
-            server: self.server.clone(),
-            credentials: self.credentials.clone(),
-            certificates: self.certificates.clone(),
-            census: self.census.clone(),
-            hub: self.hub.clone(),
-            configs: self.configs.clone(),
-            agent_expiry: self.config.agent_expiry,
-            rollout_patience: self.config.rollout_patience,
-        }
-    }
-}
-
-/// What a thread that serves agents has.
-struct AgentThread {
-    server: Server<Endpoint>,
-    tls: Option<TlsSource>,
-    stopping: watch::Receiver<bool>,
-    ending: watch::Receiver<bool>,
-}
-
-impl AgentThread {
-    async fn run(mut self, socket: std::net::TcpListener) {
-        let mut stopping = self.stopping.clone();
-        let stop = async move { stopped(&mut stopping).await };
-        let served = match TcpListener::from_std(socket) {
-            Ok(listener) => self.server.serve(listener, self.tls.clone(), stop).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = served {
-            tracing::error!(%error, "a thread cannot accept agents any more");
-        }
-        let _ = self.ending.wait_for(|end| *end).await;
-    }
-}
-
-fn settings(config: &Config) -> Settings {
-    // Only what works (S6).
-    let capabilities: ServerCapabilities = [
-        Bit::AcceptsStatus,
-        Bit::OffersRemoteConfig,
-        Bit::AcceptsEffectiveConfig,
-        Bit::AcceptsPackagesStatus,
-    ]
-    .into_iter()
-    .collect();
-    Settings {
-        path: OPAMP_PATH.to_owned(),
-        max_message: config.max_message,
-        session: SessionSettings { capabilities, ..SessionSettings::default() },
-        ..Settings::default()
     }
 }
 

@@ -76,7 +76,7 @@ pub enum ArchiveError {
     },
     /// The key file is not the right one.
     #[error(transparent)]
-    Key(#[from] crate::secrets::KeyError),
+    Key(#[from] server_base::secrets::KeyError),
     /// The database cannot be copied or read.
     #[error(transparent)]
     Store(#[from] store::StoreError),

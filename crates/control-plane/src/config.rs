@@ -5,13 +5,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hosting::Ranges;
 use model::hosting::Subnet;
 use opamp_proto::limits::{MAX_MESSAGE_CEILING, MessageLimit};
+use server_base::ca::CertificateFiles;
+pub use server_base::clock::parse_duration;
+use server_base::http::client_address::TrustedProxies;
 
-use crate::ca::CertificateFiles;
-use crate::http::TrustedProxies;
-use crate::services::Ranges;
-pub use crate::services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE};
+pub use hosting::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE};
 
 /// The database's file in the data directory.
 pub(crate) const DATABASE: &str = "muster.db";
@@ -307,24 +308,6 @@ fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigEr
         Some(duration) => Ok(Some(duration)),
         None => wrong(flag, format!("{text:?} is no duration, write it as 90s, 15m, 12h or 30d")),
     }
-}
-
-/// Reads `90s`, `15m`, `12h` or `30d`; a bare number is 0 only.
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let unit = text.chars().last()?;
-    let number: u64 = text[..text.len() - unit.len_utf8()].parse().ok()?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 86_400,
-        _ => return None,
-    };
-    // A century is "for ever" by any other name, and keeps sums of moments in range.
-    number.checked_mul(seconds).filter(|seconds| *seconds <= 100 * 366 * 86_400).map(Duration::from_secs)
 }
 
 #[cfg(test)]

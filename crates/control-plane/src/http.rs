@@ -1,55 +1,21 @@
-//! API and console over HTTP: one module for each resource, one shape for every error. Agents do not come here:
-//! they have a listener of their own.
+//! The router of the console port: API, host endpoint, health checks, metrics and the console.
 
-mod agent_history;
-mod agents;
-mod api_tokens;
-mod assignments;
-mod audit;
-mod blobs;
-mod caller;
-mod client_address;
-pub(crate) mod config_json;
-mod config_secrets;
-mod configs;
 mod console;
-mod context;
-mod drafts;
-mod event_stream;
-mod headers;
 mod health;
-mod host_door;
-mod hosts;
-mod idempotency;
-mod labels;
 mod metrics;
-mod openapi;
-mod overrides;
-mod overview;
-mod passwords;
-mod preconditions;
-mod problem;
-mod project_files;
-mod projects;
-mod reach;
-mod request;
-mod rollouts;
 mod router;
-mod serve;
-mod service_json;
-mod service_logs;
-mod services;
-mod session;
-mod streams;
-mod tokens;
-mod users;
-mod version;
-mod views;
 
-pub(crate) use client_address::TrustedProxies;
-pub(crate) use context::{About, Context, Inner as ContextInner};
-pub(crate) use health::Readiness;
-pub(crate) use idempotency::KEPT as ANSWERS_KEPT;
+use std::sync::Arc;
+
+pub use router::openapi_document;
 pub(crate) use router::router;
-pub(crate) use serve::serve;
-pub(crate) use streams::Streams;
+
+/// The state of the routes that span both products.
+#[derive(Debug, Clone)]
+pub(crate) struct Context {
+    pub(crate) base: server_base::Context,
+    pub(crate) fleet: fleet::Runtime,
+    pub(crate) hosting: hosting::Runtime,
+    pub(crate) readiness: Arc<health::Readiness>,
+    pub(crate) public_metrics: bool,
+}

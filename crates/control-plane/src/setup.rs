@@ -7,6 +7,11 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use model::{EnrolmentToken, Role, UnixMillis};
+use server_base::auth::{HashError, hash_password};
+use server_base::ca::{Authority, CaError, CertificateSource, FilesError, server_names};
+use server_base::clock;
+use server_base::random;
+use server_base::secrets::{KeyError, MasterKey, SealError, Sealer};
 use store::{
     AuditEntry, FIRST_LOGIN, NewCredential, NewUser, OpenOptions, RESTORED_AT, RESTORED_FROM, Store,
     StoreError,
@@ -14,13 +19,7 @@ use store::{
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
-use crate::auth::{HashError, hash_password};
-use crate::ca::{Authority, CaError, CertificateSource, FilesError, server_names};
-use crate::clock;
 use crate::config::{Config, DATABASE, TlsChoice};
-use crate::opamp::Credentials;
-use crate::random;
-use crate::secrets::{KeyError, MasterKey, SealError, Sealer};
 
 /// The user that a first start makes.
 pub(crate) const ADMIN: &str = "admin";
@@ -101,7 +100,7 @@ impl std::fmt::Debug for FirstStart {
 #[derive(Debug)]
 pub(crate) struct Ready {
     pub(crate) store: Store,
-    pub(crate) credentials: Credentials,
+
     pub(crate) sealer: Sealer,
     pub(crate) certificates: Option<CertificateSource>,
     pub(crate) first_start: FirstStart,
@@ -117,11 +116,8 @@ pub(crate) async fn prepare(config: &Config) -> Result<Ready, SetupError> {
     let certificates = certificates(config, &store, &sealer).await?;
     let first_start = first_start(&store).await?;
     let restored_at = restored(&store).await?;
-    let credentials = Credentials::default();
-    for (hash, credential) in store.credential_hashes().await? {
-        credentials.add(hash, &credential);
-    }
-    Ok(Ready { store, credentials, sealer, certificates, first_start, restored_at })
+
+    Ok(Ready { store, sealer, certificates, first_start, restored_at })
 }
 
 /// The directory holds keys and hashes: nobody else looks into it. One that is not ours, such as `/tmp` or a home,

@@ -115,7 +115,7 @@ impl Connection {
 }
 
 async fn connect((host, port): (&str, u16)) -> Result<tokio::net::TcpStream, String> {
-    names::connect(host, port).await.map_err(|error| error.to_string())
+    outbound::dns::connect(host, port).await.map_err(|error| error.to_string())
 }
 
 fn http_words(endpoint: &Endpoint, error: &hyper::Error) -> String {

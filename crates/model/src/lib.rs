@@ -3,25 +3,22 @@
 //! are `api`'s; both convert from these types.
 //!
 //! Reading order: [`attribute`], [`label`] and [`selector`], [`agent`] with [`state`], [`health`], [`remote_config`] and
-//! [`replacement`], [`redact`], [`secret`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
+//! [`replacement`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
 //! [`epoch`].
 
 pub mod agent;
 pub mod api_token;
 pub mod assignment;
 pub mod attribute;
-pub mod compose;
-pub mod config;
 pub mod credential;
+pub mod document;
 pub mod epoch;
 pub mod health;
 pub mod hosting;
 pub mod label;
 pub mod name;
-pub mod redact;
 pub mod remote_config;
 pub mod replacement;
-pub mod secret;
 pub mod selector;
 pub mod service;
 pub mod state;

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
-use crate::bench;
 use crate::complete::{Noun, names};
 use crate::logging::LogFormat;
 

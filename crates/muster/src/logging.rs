@@ -20,8 +20,9 @@ pub(crate) fn start(format: LogFormat, debug: bool) {
     } else {
         "info"
     };
-    let filter =
-        without_bodies(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default)));
+    let given = std::env::var(EnvFilter::DEFAULT_ENV).ok();
+    let given = given.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());
+    let filter = without_bodies(given.unwrap_or_else(|| EnvFilter::new(expand(default))));
     // A log that cannot be written, on a full disk say, must not end the thread that wants to say so.
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -41,4 +42,11 @@ fn without_bodies(filter: EnvFilter) -> EnvFilter {
         .iter()
         .filter_map(|quiet| quiet.parse().ok())
         .fold(filter, EnvFilter::add_directive)
+}
+
+/// Makes a `control_plane` directive cover all the crates of the server.
+fn expand(directives: &str) -> String {
+    let levels = directives.split(',').filter_map(|directive| directive.strip_prefix("control_plane"));
+    let implied = levels.map(|level| format!("server_base{level},fleet{level},hosting{level},"));
+    implied.collect::<String>() + directives
 }

@@ -1,7 +1,6 @@
 //! The muster binary: `muster server` and `muster dev`, and the operator's commands, which talk to a server's API.
 //! Reading order: [`cli`] (every command and flag), [`failure`] (exit codes); then one module for each command.
 
-mod bench;
 mod cli;
 mod command;
 mod complete;

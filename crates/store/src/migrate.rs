@@ -20,6 +20,11 @@ const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0006_changes_of_revisions.sql"),
     include_str!("../migrations/0007_config_secrets.sql"),
     include_str!("../migrations/0008_blobs.sql"),
+    include_str!("../migrations/0009_offers.sql"),
+    include_str!("../migrations/0010_certificates.sql"),
+    include_str!("../migrations/0011_mesh.sql"),
+    include_str!("../migrations/0012_ingress.sql"),
+    include_str!("../migrations/0013_failover.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

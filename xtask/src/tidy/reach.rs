@@ -4,7 +4,8 @@ use super::finding::Finding;
 use super::metadata::{Graph, Need};
 
 /// Crates that only think: time and chance come in as arguments, and nothing goes out but return values.
-pub(crate) const PURE: &[&str] = &["opamp-proto", "host-proto", "reconcile", "scheduler", "model"];
+pub(crate) const PURE: &[&str] =
+    &["opamp-proto", "host-proto", "reconcile", "scheduler", "model", "compose", "agent-config"];
 
 /// What must not end up in a pure crate, whoever brings it.
 const IMPURE: &[(&str, &str)] = &[
@@ -32,28 +33,24 @@ struct Home {
 
 const HOMES: &[Home] = &[
     Home { dependency: "rusqlite", crates: &["store"], why: "only store speaks SQL" },
-    Home { dependency: "axum", crates: &["control-plane"], why: "the API lives in control-plane" },
+    Home {
+        dependency: "axum",
+        crates: &["server-base", "fleet", "hosting", "control-plane"],
+        why: "the API lives in the server crates",
+    },
     Home { dependency: "tower-http", crates: &["control-plane"], why: "the API lives in control-plane" },
     Home {
         dependency: "hyper",
-        crates: &["opamp-client", "opamp-server", "host-agent", "control-plane"],
-        why: "HTTP is spoken by the protocols' shells and by control-plane",
+        crates: &["opamp-client", "opamp-server", "host-agent", "server-base", "hosting"],
+        why: "HTTP is spoken by the protocols' shells and by the server",
     },
     Home {
         dependency: "yawc",
-        crates: &[
-            "outbound",
-            "opamp-client",
-            "opamp-server",
-            "host-agent",
-            "control-plane",
-            "muster",
-            "testkit",
-        ],
+        crates: &["outbound", "opamp-client", "opamp-server", "host-agent", "hosting", "bench", "testkit"],
         why: "WebSocket is spoken by the protocols' shells, the load harness and test peers",
     },
     Home { dependency: "reqwest", crates: &["api"], why: "the typed client lives in api" },
-    Home { dependency: "clap", crates: &["muster"], why: "the command line lives in muster" },
+    Home { dependency: "clap", crates: &["muster", "bench"], why: "the command line lives in muster" },
     Home { dependency: "comfy-table", crates: &["muster"], why: "the command line lives in muster" },
     Home { dependency: "rpassword", crates: &["muster"], why: "the command line lives in muster" },
     Home { dependency: "mimalloc", crates: &["muster"], why: "only a program chooses its allocator" },
@@ -62,9 +59,9 @@ const HOMES: &[Home] = &[
         crates: &["muster"],
         why: "only a program chooses where logs go",
     },
-    Home { dependency: "anyhow", crates: &["muster", "xtask"], why: "libraries have typed errors" },
-    Home { dependency: "rcgen", crates: &["control-plane", "testkit"], why: "the CA lives in control-plane" },
-    Home { dependency: "argon2", crates: &["control-plane"], why: "logins live in control-plane" },
+    Home { dependency: "anyhow", crates: &["muster", "bench", "xtask"], why: "libraries have typed errors" },
+    Home { dependency: "rcgen", crates: &["server-base", "testkit"], why: "the CA lives in server-base" },
+    Home { dependency: "argon2", crates: &["server-base"], why: "logins live in server-base" },
     Home { dependency: "protox", crates: &["xtask"], why: "generated code is committed" },
     Home { dependency: "prost-build", crates: &["xtask"], why: "generated code is committed" },
 ];

@@ -32,7 +32,7 @@ impl Trust {
 pub async fn presented_keys(host: &str, port: u16) -> std::io::Result<Vec<[u8; 32]>> {
     let recorder = Recorder::default();
     let config = trust::client(recorder.clone()).map_err(std::io::Error::other)?.with_no_client_auth();
-    let stream = names::connect(host, port).await?;
+    let stream = outbound::dns::connect(host, port).await?;
     let name =
         ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(std::io::Error::other)?;
     tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await?;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use server_base::clock;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
 use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, Manifest, at};
-use crate::clock;
 use crate::config::{CA_FILE, DATABASE};
 use crate::setup::KEY_ID;
 

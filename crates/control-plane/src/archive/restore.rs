@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use model::UnixMillis;
 use model::name::label;
+use server_base::clock;
+use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
 use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST, Manifest, at};
-use crate::clock;
 use crate::config::DATABASE;
-use crate::secrets::MasterKey;
 
 /// The longest padding after the last file: two blocks, rounded up by those who pack in records.
 const MAX_PADDING: u64 = 64 * 1024;

@@ -4,11 +4,11 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use server_base::secrets::MasterKey;
 use store::{DatabaseCopy, StoreError};
 
 use super::{Finding, Subject};
 use crate::config::DATABASE;
-use crate::secrets::MasterKey;
 use crate::setup::KEY_ID;
 
 /// With less room a server is not ready.

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use axum::extract::State;
+use server_base::clock;
+use server_base::http::problem::ApiError;
 use tokio::sync::Mutex;
 
-use super::context::Context;
-use super::problem::ApiError;
-use crate::clock;
+use crate::http::Context;
 
 /// How long an answer holds, so that asking often costs nothing.
 const HOLDS: Duration = Duration::from_secs(1);
@@ -40,11 +40,11 @@ pub(super) async fn readyz(State(context): State<Context>) -> Result<&'static st
 
 async fn look(context: &Context) -> Result<(), String> {
     let said = |error: store::StoreError| format!("the database does not work: {error}");
-    context.store.setting("ready").await.map_err(said)?;
-    if context.server.handler().outgoing.is_failing() {
+    context.base.store.setting("ready").await.map_err(said)?;
+    if context.fleet.metrics().writes_failing() {
         return Err("the database takes no writes".to_owned());
     }
-    let room = context.store.free_space().await.map_err(said)?;
+    let room = context.base.store.free_space().await.map_err(said)?;
     if room < MIN_ROOM {
         return Err(format!(
             "the disk that holds the database is full: {} KiB are left, {} are needed",
@@ -53,5 +53,5 @@ async fn look(context: &Context) -> Result<(), String> {
         ));
     }
     // The mark that is made each minute in any case. While nothing changes, nothing else would show that writing fails.
-    context.store.mark_alive(clock::now()).await.map_err(said)
+    context.base.store.mark_alive(clock::now()).await.map_err(said)
 }

@@ -3,25 +3,20 @@
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
 
-use super::caller::Caller;
-use super::context::Context;
-use super::problem::ApiError;
-use crate::metrics::{CONTENT_TYPE, Snapshot, Sources, write};
+use crate::http::Context;
+use crate::metrics::{CONTENT_TYPE, Snapshot, write};
 
 /// The page.
 pub(super) async fn show(State(context): State<Context>, request: Request) -> Result<Response, ApiError> {
     if !context.public_metrics {
         let (mut parts, _) = request.into_parts();
-        Caller::from_request_parts(&mut parts, &context).await?;
+        Caller::from_request_parts(&mut parts, &context.base).await?;
     }
-    let sources = Sources {
-        version: context.about.version.clone(),
-        event_streams: context.streams.count() as u64,
-        certificate_ends: context.certificates.as_ref().and_then(|source| source.ends()),
-        uptime: context.started.elapsed(),
-    };
-    let snapshot = Snapshot::take(&context.store, &context.server, &context.services, sources).await?;
+    let snapshot =
+        Snapshot::take(&context.base, context.fleet.metrics(), context.hosting.metrics().await?).await?;
     let page = write(snapshot).map_err(|error| ApiError::internal(&error))?;
     let mut response = page.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));

@@ -5,6 +5,8 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
+use fleet::metrics::OUTCOMES;
+use hosting::metrics::Hosting;
 use model::ConfigState;
 use opamp_server::Transport;
 use opamp_server::traffic::{Count, Flow, Reason};
@@ -14,8 +16,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-use super::hosting::Hosting;
-use super::{OUTCOMES, Snapshot};
+use super::Snapshot;
 
 /// The type of the page.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -65,9 +66,9 @@ impl Snapshot {
         page.gauges("muster_agents_config", "Agents, by state of their configuration", "state", configs)?;
         let sessions = [("websocket", self.sessions[0]), ("http", self.sessions[1])];
         page.gauges("muster_opamp_sessions", "Live sessions of agents, by transport", "transport", sessions)?;
-        let websockets = self.server.websockets() as u64;
+        let websockets = self.fleet.websockets() as u64;
         page.gauge("muster_opamp_websockets", "WebSockets that are open", websockets as f64)?;
-        let enrolments = OUTCOMES.iter().zip(&self.counters.enrolments);
+        let enrolments = OUTCOMES.iter().zip(&self.fleet.counters().enrolments);
         let enrolments = enrolments.map(|(word, count)| (*word, count.load(Ordering::Relaxed)));
         page.counters(
             "muster_enrolments",
@@ -104,7 +105,7 @@ impl Snapshot {
                 &flow.heartbeats
             }),
         ];
-        let traffic = self.server.traffic();
+        let traffic = self.fleet.traffic();
         for (name, help, of) in flows {
             let values = TRANSPORTS.map(|(word, transport)| (word, of(traffic.over(transport)).get()));
             page.counters(name, help, "transport", values)?;
@@ -126,9 +127,9 @@ impl Snapshot {
         )?;
         let failing = f64::from(u8::from(self.is_failing));
         page.gauge("muster_write_behind_failing", "1 while the database takes no writes", failing)?;
-        let batch = &self.counters.batch;
+        let batch = &self.fleet.counters().batch;
         page.metric("muster_store_batch_seconds", "Time to write a batch of changes", batch)?;
-        let enrolment = &self.counters.enrolment;
+        let enrolment = &self.fleet.counters().enrolment;
         page.metric(
             "muster_store_enrolment_seconds",
             "Time until an agent is enrolled, on the disk",
@@ -145,7 +146,7 @@ impl Snapshot {
 
     fn people(&self, page: &mut Page<'_>) -> fmt::Result {
         page.gauge("muster_event_streams", "Consoles that follow changes", self.event_streams as f64)?;
-        let failed = self.counters.logins_failed.load(Ordering::Relaxed);
+        let failed = self.logins_failed;
         page.metric("muster_logins_failed", "Logins that failed", &ConstCounter::new(failed))?;
         if let Some(ends) = self.certificate_ends {
             page.gauge(

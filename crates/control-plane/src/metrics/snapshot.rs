@@ -1,19 +1,16 @@
 //! What the page says, gathered when it is asked for: a query of the store, a walk over the live agents, a few loads.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
+use fleet::metrics::Metrics;
+use hosting::metrics::Hosting;
 use model::ConfigState;
-use opamp_server::{Server, Transport};
-use store::{AgentCounts, Store, StoreError};
+use server_base::Context;
+use store::{AgentCounts, StoreError};
 
-use super::Counters;
-use super::hosting::Hosting;
 use super::process::Process;
-use crate::clock;
-use crate::opamp::Endpoint;
-use crate::services::Services;
 
 /// What is gathered.
 #[derive(Debug)]
@@ -24,11 +21,11 @@ pub(crate) struct Snapshot {
     pub(super) hosting: Hosting,
     /// Live sessions over WebSocket and over HTTP.
     pub(super) sessions: [u64; 2],
-    pub(super) server: Server<Endpoint>,
+    pub(super) fleet: Metrics,
     pub(super) waiting_bytes: u64,
     pub(super) waiting_for: Duration,
     pub(super) is_failing: bool,
-    pub(super) counters: Arc<Counters>,
+    pub(super) logins_failed: u64,
     pub(super) database_bytes: u64,
     pub(super) log_bytes: u64,
     pub(super) free_bytes: u64,
@@ -38,54 +35,34 @@ pub(crate) struct Snapshot {
     pub(super) process: Process,
 }
 
-/// What it is gathered from, beside the store and the server.
-#[derive(Debug, Clone)]
-pub(crate) struct Sources {
-    pub(crate) version: String,
-    pub(crate) event_streams: u64,
-    pub(crate) certificate_ends: Option<i64>,
-    pub(crate) uptime: Duration,
-}
-
 impl Snapshot {
     /// Looks at everything.
-    pub(crate) async fn take(
-        store: &Store,
-        server: &Server<Endpoint>,
-        services: &Services,
-        sources: Sources,
-    ) -> Result<Self, StoreError> {
-        let Sources { version, event_streams, certificate_ends, uptime } = sources;
-        let endpoint = server.handler();
+    pub(crate) async fn take(base: &Context, fleet: Metrics, hosting: Hosting) -> Result<Self, StoreError> {
+        let store = &base.store;
+        let (waiting_bytes, waiting_for) = fleet.write_backlog();
         let size = |suffix: &str| {
             let mut name = store.path().as_os_str().to_owned();
             name.push(suffix);
             std::fs::metadata(name).map_or(0, |file| file.len())
         };
         Ok(Self {
-            version,
+            version: base.about.version.clone(),
             agents: store.agent_counts().await?,
             configs: store.config_counts().await?,
-            hosting: Hosting::look(services).await?,
-            sessions: sessions(server),
-            server: server.clone(),
-            waiting_bytes: endpoint.outgoing.waiting_bytes() as u64,
-            waiting_for: endpoint.outgoing.waiting_for(clock::now()),
-            is_failing: endpoint.outgoing.is_failing(),
-            counters: endpoint.counters.clone(),
+            hosting,
+            sessions: fleet.sessions(),
+            waiting_bytes,
+            waiting_for,
+            is_failing: fleet.writes_failing(),
+            fleet,
+            logins_failed: base.logins_failed.load(Ordering::Relaxed),
             database_bytes: size(""),
             log_bytes: size("-wal"),
             free_bytes: store.free_space().await?,
-            event_streams,
-            certificate_ends,
-            started: SystemTime::now().checked_sub(uptime).unwrap_or(SystemTime::UNIX_EPOCH),
+            event_streams: base.streams.count() as u64,
+            certificate_ends: base.certificates.as_ref().and_then(|source| source.ends()),
+            started: SystemTime::now().checked_sub(base.started.elapsed()).unwrap_or(SystemTime::UNIX_EPOCH),
             process: Process::look(),
         })
     }
-}
-
-fn sessions(server: &Server<Endpoint>) -> [u64; 2] {
-    let mut sessions = [0; 2];
-    server.agents().for_each(|agent| sessions[usize::from(agent.transport() == Transport::Http)] += 1);
-    sessions
 }

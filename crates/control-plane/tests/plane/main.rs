@@ -28,6 +28,7 @@ mod login;
 mod lost_hosts;
 mod metrics;
 mod networks;
+mod openapi;
 mod persistence;
 mod proxies;
 mod revisions;

@@ -4,8 +4,8 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use agent_config::Format;
 use api::configs::{File, NewFile};
-use model::config::Format;
 
 use crate::failure::{Failure, Kind};
 

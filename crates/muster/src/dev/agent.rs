@@ -5,9 +5,9 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agent_config::{Format, document};
 use bytes::Bytes;
-use model::config::yaml::Budget;
-use model::config::{Format, document};
+use model::document::yaml::Budget;
 use opamp_client::{Client, Event, FileStorage, RemoteConfig, Storage};
 use opamp_proto::agent::Saved;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use model::compose::{self, Input, Problem, Project, SourceFile};
+use compose::{Input, Problem, Project, SourceFile};
 use model::service::ServiceSpec;
 use serde_json::{Value, json};
 

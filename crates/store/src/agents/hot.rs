@@ -1,6 +1,6 @@
 //! The part of an agent's row that changes while it lives, and how a write changes it.
 
-use model::redact::{abbreviate, redact_message};
+use agent_config::redact::{abbreviate, redact_message};
 use model::{RemoteConfigState, SessionEpoch, UnixMillis};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message as _};

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use api::services::{Deploy, TextFile};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::compose::{self, Input, Lookup, Problem, ReferenceKind, SecretSource, SourceFile, dotenv};
+use compose::{Input, Lookup, Problem, ReferenceKind, SecretSource, SourceFile, dotenv};
 
 use crate::cli::ComposeArgs;
 use crate::failure::{Failure, Kind};

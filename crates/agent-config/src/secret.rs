@@ -1,0 +1,175 @@
+//! Secret references in configurations. [`render`] replaces `${secret:NAME}` with the value for an offer, and
+//! [`Scrubber`] removes the values from whatever agents report back. Guessing at unknown secrets is [`crate::redact`].
+
+mod scalars;
+mod scrub;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use model::document::Severity;
+use model::document::tree::{Node, Value};
+
+use crate::files::MAX_BYTES;
+use crate::{ConfigFile, ConfigFiles, Format, Problem, document};
+
+pub use scrub::Scrubber;
+
+/// How a reference starts.
+const PREFIX: &str = "${secret:";
+/// The longest name, in bytes.
+const MAX_NAME: usize = 63;
+/// The longest value, in bytes.
+pub const MAX_VALUE: usize = 64 << 10;
+/// The naming rule, for error messages.
+pub const NAME_RULE: &str =
+    "a secret name has 1 to 63 letters, digits, '.', '_' and '-', and starts with a letter or digit";
+
+/// Whether `name` follows [`NAME_RULE`].
+pub fn is_name(name: &str) -> bool {
+    name.len() <= MAX_NAME
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// The name in the reference that `text` starts with, and the length of that reference.
+pub(crate) fn leading_reference(text: &str) -> Option<(&str, usize)> {
+    let rest = text.strip_prefix(PREFIX)?;
+    let name = &rest[..rest.bytes().take(MAX_NAME + 1).position(|byte| byte == b'}')?];
+    is_name(name).then_some((name, PREFIX.len() + name.len() + 1))
+}
+
+/// The names of the secrets that `files` reference, up to the first malformed reference.
+pub fn references(files: &ConfigFiles) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let _ = render(files, |name| {
+        names.insert(name.to_owned());
+        Some("")
+    });
+    names
+}
+
+/// The files with every reference replaced, so that an agent reads exactly the value, as a string. The error locates
+/// the first reference that cannot be replaced and never contains a value.
+pub fn render<'v>(
+    files: &ConfigFiles,
+    mut lookup: impl FnMut(&str) -> Option<&'v str>,
+) -> Result<ConfigFiles, Problem> {
+    let mut renderer = Renderer { lookup: &mut lookup, budget: MAX_BYTES };
+    let mut rendered = files.clone().into_vec();
+    for file in rendered.iter_mut().filter(|file| file.body.contains(PREFIX)) {
+        file.body = renderer.file(file).map_err(|(offset, message)| {
+            let before = &file.body[..offset];
+            let number = |count: usize| u32::try_from(count + 1).unwrap_or(u32::MAX);
+            let line = number(before.matches('\n').count());
+            let column = number(before.chars().rev().take_while(|c| *c != '\n').count());
+            Problem { file: file.name.clone(), line, column, severity: Severity::Error, message }
+        })?;
+    }
+    ConfigFiles::try_new(rendered).map_err(|error| Problem::from(&error))
+}
+
+/// A byte offset and what is wrong there.
+type Located = (usize, String);
+
+struct Renderer<'l, 'v> {
+    lookup: &'l mut dyn FnMut(&str) -> Option<&'v str>,
+    /// How many more bytes of values may be inserted.
+    budget: usize,
+}
+
+impl Renderer<'_, '_> {
+    fn file(&mut self, file: &ConfigFile) -> Result<String, Located> {
+        let (body, format) = (file.body.as_str(), file.format());
+        // The supervisor parses every file as YAML, whatever its content type.
+        let parse_as = if format == Format::Other { Format::Yaml } else { format };
+        let root = document::read(parse_as, body, 0, &mut Default::default()).ok().and_then(|it| it.root);
+        let is_collector = root.as_deref().is_some_and(has_collector_section);
+        if format == Format::Other && !is_collector {
+            let is_whole = leading_reference(body).is_some_and(|(_, length)| length == body.trim_end().len());
+            return self
+                .fill(body, |value| (is_whole || !value.contains(['\n', '\r'])).then(|| value.into()));
+        }
+        if let Some(key) = root.as_deref().and_then(key_with_reference) {
+            let message = "a secret reference cannot be part of a key; use it in a value";
+            return Err((body.find(key).unwrap_or(0), message.to_owned()));
+        }
+        // The Collector expands `${…}` in every string and reads `$$` as `$`.
+        let literal = |value: &str| if is_collector { value.replace('$', "$$") } else { value.to_owned() };
+        if format == Format::Json {
+            return self.fill(body, |value| Some(scalars::escape(&literal(value))));
+        }
+        let unsupported = || {
+            let message =
+                "cannot insert a secret into this YAML; put the reference in a double-quoted string";
+            (body.find(PREFIX).unwrap_or(0), message.to_owned())
+        };
+        let mut all = scalars::parse(body).ok_or_else(unsupported)?;
+        for scalar in &mut all {
+            let filled = self.fill(&scalar.text, |value| Some(literal(value))).map_err(|(at, message)| {
+                let index = scalar.text[..at].matches(PREFIX).count();
+                let source = body[scalar.span.start..].match_indices(PREFIX).nth(index);
+                (scalar.span.start + source.map_or(0, |(at, _)| at), message)
+            })?;
+            scalar.set(filled);
+        }
+        scalars::splice(body, &all).ok_or_else(unsupported)
+    }
+
+    /// Replaces the references in `text`. `encode` returns `None` for a value whose line breaks it cannot represent.
+    fn fill(&mut self, text: &str, encode: impl Fn(&str) -> Option<String>) -> Result<String, Located> {
+        let (mut out, mut done) = (String::new(), 0);
+        for (at, _) in text.match_indices(PREFIX) {
+            let before = &text[done..at];
+            if before.bytes().rev().take_while(|byte| *byte == b'$').count() % 2 == 1 {
+                continue;
+            }
+            let (name, length) = leading_reference(&text[at..]).ok_or_else(|| {
+                (at, format!("invalid secret reference: write ${{secret:NAME}}, where {NAME_RULE}"))
+            })?;
+            if before.rsplit_once("${").is_some_and(|(_, open)| !open.contains(['}', '"', '\n'])) {
+                return Err((at, "a secret reference cannot be nested in another ${…}; move it out".into()));
+            }
+            let value = (self.lookup)(name).ok_or_else(|| {
+                (at, format!("secret {name:?} not found; set it with `muster configs secrets set {name}`"))
+            })?;
+            let value = encode(value).ok_or_else(|| {
+                (at, format!("secret {name:?} has line breaks; use it in YAML or JSON, or alone in a file"))
+            })?;
+            self.budget = self.budget.checked_sub(value.len()).ok_or_else(|| {
+                (at, format!("the configuration exceeds {MAX_BYTES} bytes with its secrets filled in"))
+            })?;
+            out.extend([before, &value]);
+            done = at + length;
+        }
+        Ok(out + &text[done..])
+    }
+}
+
+/// Whether a file configures a Collector, possibly as an overlay. Other agents use some of the same top-level keys:
+/// `processors` is a list for Beats, and `service` holds other settings for Fluent Bit.
+fn has_collector_section(root: &Node) -> bool {
+    root.entries().iter().any(|entry| {
+        let (section, path) = entry.key.split_once("::").unwrap_or((&entry.key, ""));
+        let mut keys = entry.value.entries().iter().filter_map(|inner| inner.key.split("::").next());
+        match section {
+            "receivers" | "processors" | "exporters" | "connectors" | "extensions" => {
+                !path.is_empty() || keys.next().is_some()
+            }
+            "service" => !path.is_empty() || keys.any(|key| matches!(key, "pipelines" | "telemetry")),
+            _ => false,
+        }
+    })
+}
+
+fn key_with_reference(node: &Node) -> Option<&str> {
+    match &node.value {
+        Value::Scalar(_) => None,
+        Value::List(items) => items.iter().find_map(|item| key_with_reference(item)),
+        Value::Map(entries) => entries.iter().find_map(|entry| match entry.key.contains(PREFIX) {
+            true => Some(entry.key.as_str()),
+            false => key_with_reference(&entry.value),
+        }),
+    }
+}

@@ -1,0 +1,186 @@
+//! `muster bench`: puts the load of many agents on an OpAMP server and measures what the server pays for it. `compare`
+//! measures Muster beside a small server on opamp-go. What the figures mean: docs/guide/benchmarks.md.
+//!
+//! Reading order: `measure` (what is measured), `load` (what the agents do), `agent`, `message`; then `compare`, `table`. Of
+//! hosts: `hosts` (simulated ones on one server), `engine` (one agent on a real container engine).
+
+mod agent;
+mod answer;
+mod api;
+mod commits;
+mod compare;
+mod engine;
+mod hosts;
+mod inventory;
+mod limits;
+mod load;
+mod measure;
+mod message;
+mod process;
+mod push;
+mod server;
+mod stream;
+mod table;
+mod target;
+
+use std::{io::Write, path::PathBuf, time::Duration};
+
+use anyhow::Context;
+
+use api::Api;
+use measure::{Figures, Mode, Plan};
+use process::Process;
+use server::Server;
+use target::Target;
+
+/// Measure what agents cost a server
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Run one workload against a server; starts its own server unless --url is set
+    Load(LoadArgs),
+    /// Benchmark Muster and a baseline server in alternating runs and print a table
+    Compare(compare::CompareArgs),
+    /// Start a server with simulated hosts and measure its resource usage per host
+    Hosts(hosts::HostsArgs),
+    /// Measure an idle host agent's resource usage with replicas on the local container engine
+    Reconcile(engine::ReconcileArgs),
+    /// Measure deployment startup time on the local container engine, compared with docker run
+    Start(engine::StartArgs),
+    /// Execute a command that terminates when the benchmark exits
+    #[command(hide = true)]
+    Held(process::HeldArgs),
+}
+
+/// One kind of load.
+#[derive(Debug, clap::Args)]
+struct LoadArgs {
+    #[arg(value_enum)]
+    mode: Mode,
+    /// OpAMP endpoint (http, https, ws or wss); starts a `muster server` if omitted
+    #[arg(long)]
+    url: Option<String>,
+    /// Server PID, for measuring CPU time and memory
+    #[arg(long, requires = "url")]
+    pid: Option<u32>,
+    /// Enrolment token, sent as `Authorization: Bearer`
+    #[arg(long, requires = "url", env = "MUSTER_BENCH_TOKEN", hide_env_values = true)]
+    token: Option<String>,
+    /// CA certificate (PEM) for verifying the server
+    #[arg(long, requires = "url")]
+    ca_file: Option<PathBuf>,
+    /// Muster console URL, for measuring API latency under load
+    #[arg(long, requires = "url", requires = "api_password")]
+    api_url: Option<String>,
+    /// Password for the `admin` user
+    #[arg(long, env = "MUSTER_BENCH_PASSWORD", hide_env_values = true)]
+    api_password: Option<String>,
+    /// Baseline server URL that triggers a configuration push to all its agents
+    #[arg(long, requires = "url")]
+    push_url: Option<String>,
+    /// Start the server with TLS
+    #[arg(long, conflicts_with = "url")]
+    tls: bool,
+    /// Number of concurrent agents [default: idle 5000, fleet 15000, push 8000, inventory 100000, joins 64, other modes
+    /// 256]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    agents: Option<u32>,
+    /// Duration in seconds [default: 5, or 60 in fleet mode]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    seconds: Option<u32>,
+    /// Heartbeat interval in fleet mode, in seconds
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    interval: u32,
+    /// Number of load generator threads; 1 leaves most of a small machine's CPU to the server
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
+    threads: u16,
+    /// Allow a remote target; use only with servers you own
+    #[arg(long)]
+    yes: bool,
+    /// Print results as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `muster bench`. Fails if the load cannot be put on the server, or if the server answered wrongly.
+pub fn run(args: Args) -> anyhow::Result<()> {
+    match args.command {
+        Command::Load(args) => load(args),
+        Command::Compare(args) => compare::run(args),
+        Command::Hosts(args) => hosts::run(&args),
+        Command::Reconcile(args) => engine::reconcile(&args),
+        Command::Start(args) => engine::start(&args),
+        Command::Held(args) => process::become_held(&args),
+    }
+}
+
+fn load(args: LoadArgs) -> anyhow::Result<()> {
+    let runtime = if args.threads > 1 {
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(args.threads.into())
+            .enable_all()
+            .build()?
+    } else {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?
+    };
+    let figures = runtime.block_on(measured(&args))?;
+    let text =
+        if args.json { serde_json::to_string(&figures)? } else { table::sentences(args.mode, &figures) };
+    writeln!(std::io::stdout(), "{text}")?;
+    // With --json the reader decides.
+    match &figures.first_error {
+        Some(first) if !args.json => {
+            anyhow::bail!("{} answers were wrong or missing, the first: {first}", figures.errors)
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn measured(args: &LoadArgs) -> anyhow::Result<Figures> {
+    let started = match args.url {
+        Some(_) => None,
+        None => Some(Server::muster(&std::env::current_exe()?, args.tls)?),
+    };
+    let (target, pid, api) = match (&started, &args.url) {
+        (Some(server), _) => {
+            let target = Target::new(&server.opamp, server.token.as_deref(), server.ca.as_deref(), false)?;
+            let api = match &server.api {
+                Some((console, password)) => {
+                    Some(Api::log_in(console, password, server.ca.as_deref()).await?)
+                }
+                None => None,
+            };
+            (target, Some(server.pid()), api)
+        }
+        (None, url) => {
+            let url = url.as_deref().context("no server to put the load on")?;
+            let target = Target::new(url, args.token.as_deref(), args.ca_file.as_deref(), args.yes)?;
+            let api = match (&args.api_url, &args.api_password) {
+                (Some(console), Some(password)) => {
+                    Some(Api::log_in(console, password, args.ca_file.as_deref()).await?)
+                }
+                _ => None,
+            };
+            (target, args.pid, api)
+        }
+    };
+    let plan = Plan {
+        mode: args.mode,
+        target,
+        agents: args.agents.map_or_else(|| args.mode.agents(), |agents| agents as usize),
+        seconds: args.seconds.map_or_else(|| args.mode.seconds(), f64::from),
+        interval: Duration::from_secs(args.interval.into()),
+        server: pid.map(Process::new).transpose()?,
+        api,
+        control: match &args.push_url {
+            Some(url) => Some(Target::new(url, None, None, args.yes)?),
+            None => None,
+        },
+    };
+    measure::run(plan).await
+}

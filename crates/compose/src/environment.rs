@@ -1,0 +1,264 @@
+//! `environment:` and `env_file:`, and `labels:`, which are written the same way.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use model::document::tree::{Meaning, Value};
+
+use super::dotenv::{self, Format};
+use super::problem::Problems;
+use super::service::{Context, unsupported};
+use super::walk::{At, shown};
+use super::{Fallback, Lookup, MAX_EXPANDED, Reference, ReferenceKind, read};
+
+/// The most variables or labels of a service.
+const MAX_PAIRS: usize = 2000;
+
+/// Where the texts of files with variables come from.
+pub(super) enum EnvFiles<'a> {
+    /// From the caller, by path.
+    Given(&'a dyn Lookup),
+    /// Nowhere: only which are wanted is noted.
+    Wanted(RefCell<BTreeMap<String, Wanted>>),
+}
+
+/// How a file with variables is named, by all services together.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    required: bool,
+    named_at: String,
+}
+
+impl EnvFiles<'_> {
+    pub(super) fn into_references(self) -> Vec<Reference> {
+        match self {
+            Self::Given(_) => Vec::new(),
+            Self::Wanted(wanted) => {
+                let wanted = wanted.into_inner().into_iter();
+                wanted
+                    .map(|(path, Wanted { required, named_at })| Reference {
+                        path,
+                        kind: ReferenceKind::EnvFile,
+                        required,
+                        named_at,
+                    })
+                    .collect()
+            }
+        }
+    }
+}
+
+/// One file that `env_file:` names.
+struct EnvFile {
+    path: String,
+    required: bool,
+    format: Format,
+}
+
+/// The variables of a service: those of its env files in order, then its own.
+pub(super) fn read(
+    service: &At,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, String> {
+    let (mut own, mut unset) = (BTreeMap::new(), Vec::new());
+    for (name, value, item) in service.get("environment").map(|at| pairs(&at, problems)).unwrap_or_default() {
+        // What `- ${DEBUG:+VERBOSE=1}` leaves behind.
+        if name.is_empty() && value.is_none() {
+            continue;
+        }
+        if name.is_empty() || name.contains(['=', '\0']) || name.ends_with(' ') {
+            problems.error(&item, format!("invalid variable name {}; write NAME=value", shown(&name)));
+            continue;
+        }
+        match value.or_else(|| context.variable(&name, &item, problems)) {
+            Some(value) if !spend(value.len(), &item, context, problems) => break,
+            Some(value) => drop(own.insert(name, value)),
+            // As in Compose: a name alone passes a variable on, and takes it away when there is none.
+            None => {
+                problems.warn(&item, format!("the variable {name} is not set and is left out"));
+                own.remove(&name);
+                unset.push(name);
+            }
+        }
+    }
+    let mut values =
+        from_files(service.get("env_file"), Some(&Fallback(context.env, &own)), context, problems);
+    for name in unset {
+        values.remove(&name);
+    }
+    values.extend(own);
+    if values.len() > MAX_PAIRS {
+        problems.error(service, format!("a service has at most {MAX_PAIRS} variables"));
+    }
+    values
+}
+
+/// The labels of a service: those of its label files in order, then its own.
+pub(super) fn labels(
+    service: &At,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, String> {
+    let files = service.get("label_file");
+    let at = files.clone().unwrap_or_else(|| service.clone());
+    let loaded = from_files(files, None, context, problems);
+    let loaded = loaded.into_iter().map(|(name, value)| (name, Some(value), at.clone()));
+    let mut labels = BTreeMap::new();
+    for (name, value, item) in
+        loaded.chain(service.get("labels").map(|at| pairs(&at, problems)).unwrap_or_default())
+    {
+        if name.starts_with("muster.") {
+            problems.error(&item, "labels that begin with muster. are reserved; choose another name");
+        } else if !name.is_empty() {
+            labels.insert(name, value.unwrap_or_default());
+        } else if value.is_some() {
+            problems.error(&item, "a label must have a name");
+        }
+    }
+    if labels.len() > MAX_PAIRS {
+        problems.error(service, format!("a service has at most {MAX_PAIRS} labels"));
+    }
+    labels
+}
+
+/// Reads the files of `env_file` or `label_file`, each once. Label files have no `env`: they see earlier files instead.
+fn from_files(
+    list: Option<At>,
+    env: Option<&dyn Lookup>,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, String> {
+    let (mut values, mut seen) = (BTreeMap::new(), std::collections::BTreeSet::new());
+    for item in list.map(|at| at.one_or_many(problems)).unwrap_or_default() {
+        let Some(file) = env_file(&item, problems).filter(|file| seen.insert(file.path.clone())) else {
+            continue;
+        };
+        let Some(text) = contents(&file, &item, context, problems) else { continue };
+        let earlier = values.clone();
+        if let Err(error) = dotenv::parse_into(&text, file.format, env.unwrap_or(&earlier), &mut values) {
+            problems.error(&item, format!("{}, {error}", shown(&file.path)));
+        }
+        if !spend(text.len().max(dotenv::size(&values)), &item, context, problems) {
+            break;
+        }
+    }
+    values
+}
+
+/// Compose reads an unquoted scalar as a typed value and prints it again, which turns `1.10` into `1.1`. Muster keeps
+/// the text. The warning leaves the value out, as it may be a secret.
+fn warn_if_compose_rewrites(at: &At, problems: &mut Problems<'_>) {
+    let Value::Scalar(scalar) = &at.node.value else { return };
+    let is_date = |text: &str| {
+        let parts: Vec<_> = text.split(['T', 't', ' ']).next().unwrap_or(text).split('-').collect();
+        matches!(parts[..], [year, month, day] if year.len() == 4 && year.parse::<u16>().is_ok()
+            && matches!((month.parse(), day.parse()), (Ok(1..=12_u8), Ok(1..=31_u8))))
+    };
+    let has_exponent = |number: f64| !(1e-4..1e6).contains(&number.abs());
+    let kind = match scalar.meaning() {
+        Meaning::Bool(value) if value.to_string() != scalar.text => "boolean",
+        Meaning::Int(value) if value.to_string() != scalar.text || value > u64::MAX.into() => "number",
+        Meaning::Float(value) if value.to_string() != scalar.text || has_exponent(value) => "number",
+        Meaning::Text(text) if !scalar.is_text && is_date(text) => "date",
+        _ => return,
+    };
+    problems.warn(
+        at,
+        format!("kept as typed, but Docker Compose would reformat it as a {kind}; quote the value"),
+    );
+}
+
+/// A map, or a list of `NAME=value`. A name alone has no value.
+pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Vec<(String, Option<String>, At)> {
+    if at.is_list() {
+        let mut pairs = Vec::new();
+        for item in at.items(problems) {
+            let Some(text) = item.text(problems) else { continue };
+            let (name, value) = match text.split_once('=') {
+                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+                None => (text, None),
+            };
+            pairs.push((name, value, item));
+        }
+        return pairs;
+    }
+    let entries = at.entries(problems).into_iter();
+    let pair = |(name, value): (String, At)| {
+        if value.is_null() {
+            return Some((name, None, value));
+        }
+        let text = value.text(problems)?;
+        warn_if_compose_rewrites(&value, problems);
+        Some((name, Some(text), value))
+    };
+    entries.filter_map(pair).collect()
+}
+
+/// Counts text that becomes environment; a file can be named by every service.
+fn spend(bytes: usize, at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> bool {
+    let spent = context.spent.get().saturating_add(bytes);
+    context.spent.set(spent);
+    if spent > MAX_EXPANDED {
+        problems
+            .error(at, format!("the variables of all services have more than {} MiB", MAX_EXPANDED >> 20));
+    }
+    spent <= MAX_EXPANDED
+}
+
+fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
+    let mut file = EnvFile { path: String::new(), required: true, format: Format::Usual };
+    if !item.is_map() {
+        file.path = item.file_path(problems)?;
+    }
+    for (key, value) in if item.is_map() { item.entries(problems) } else { Vec::new() } {
+        match key.as_str() {
+            "path" => file.path = value.file_path(problems)?,
+            "required" => file.required = value.boolean(problems)?,
+            "format" => match value.text(problems)?.as_str() {
+                "raw" => file.format = Format::Raw,
+                other => {
+                    problems.error(&value, format!("the format {} is not known; only raw", shown(other)))
+                }
+            },
+            _ => unsupported(&value, &key, &[], &["path", "required", "format"], problems),
+        }
+    }
+    if file.path.is_empty() {
+        problems.error(item, "names no file");
+        return None;
+    }
+    Some(file)
+}
+
+fn contents(file: &EnvFile, item: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> Option<String> {
+    let given = match context.env_files {
+        EnvFiles::Given(given) => given,
+        EnvFiles::Wanted(wanted) => {
+            let mut wanted = wanted.borrow_mut();
+            let noted = wanted.entry(file.path.clone()).or_default();
+            // The first that cannot do without it is the one to look at.
+            if noted.named_at.is_empty() || file.required && !noted.required {
+                noted.named_at = problems.shown_place(item.place);
+            }
+            noted.required |= file.required;
+            return None;
+        }
+    };
+    let text = given.get(&file.path);
+    if text.is_none() && file.required {
+        problems.error(item, read::not_found(&file.path));
+    }
+    text
+}
+
+/// The text of another required file that `item` names.
+pub(super) fn text_file(
+    path: &str,
+    item: &At,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<String> {
+    let file = EnvFile { path: path.to_owned(), required: true, format: Format::Raw };
+    contents(&file, item, context, problems).filter(|text| spend(text.len(), item, context, problems))
+}

@@ -1,0 +1,138 @@
+//! `extends`: a service that starts from another one, in the same file or in another. Its own keys are merged over
+//! the other's by the rules of [`merge`].
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use model::document::tree::{Entry, Node};
+use model::document::yaml::MAX_NODES;
+
+use super::merge;
+use super::origin::{self, Origin};
+use super::problem::Problems;
+use super::read::Loader;
+use super::walk::{At, shown};
+
+/// How many services may extend each other in a row.
+const MAX_CHAIN: usize = 32;
+
+/// `root` with every `extends` followed. `written` is the document that it came from, with its `!reset` values.
+pub(super) fn resolve(
+    loader: &mut Loader<'_>,
+    root: &Arc<Node>,
+    written: &Arc<Node>,
+    problems: &mut Problems<'_>,
+) -> Option<Arc<Node>> {
+    let extends = |entry: &Entry| entry.value.get("extends").is_some();
+    let Some(services) = root.get("services").filter(|services| services.entries().iter().any(extends))
+    else {
+        return Some(Arc::clone(root));
+    };
+    let file = Rc::new(File::new(String::new(), root, written, problems));
+    let mut resolver = Resolver { loader, files: HashMap::new(), done: HashMap::new(), chain: Vec::new() };
+    let mut entries = Vec::new();
+    for entry in services.entries() {
+        entries.push(Entry { value: resolver.service(&file, &entry.key, problems)?, ..entry.clone() });
+        if resolver.loader.extended_nodes > MAX_NODES {
+            problems.error_of_all("the services become too large when extends is followed");
+            return None;
+        }
+    }
+    let mut sections = root.entries().to_vec();
+    sections.iter_mut().find(|entry| entry.key == "services")?.value = merge::map(services.place, entries);
+    Some(merge::map(root.place, sections))
+}
+
+/// The services of one file.
+struct File {
+    /// Empty for the file whose services are being resolved.
+    path: String,
+    services: HashMap<String, At>,
+    written: HashMap<String, At>,
+}
+
+impl File {
+    fn new(path: String, root: &Arc<Node>, written: &Arc<Node>, problems: &mut Problems<'_>) -> Self {
+        let [services, written] = [root, written].map(|root| {
+            At::root(Arc::clone(root)).get("services").iter().flat_map(|at| at.entries(problems)).collect()
+        });
+        Self { path, services, written }
+    }
+}
+
+struct Resolver<'l, 'a> {
+    loader: &'l mut Loader<'a>,
+    files: HashMap<String, Rc<File>>,
+    /// Resolved services, by file and name.
+    done: HashMap<(String, String), Arc<Node>>,
+    /// The services that are being resolved, outermost first.
+    chain: Vec<(String, String)>,
+}
+
+impl Resolver<'_, '_> {
+    fn service(&mut self, file: &Rc<File>, name: &str, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
+        let key = (file.path.clone(), name.to_owned());
+        if let Some(done) = self.done.get(&key) {
+            return Some(Arc::clone(done));
+        }
+        let own = file.services.get(name)?;
+        let Some(extends) = own.get("extends") else { return Some(Arc::clone(&own.node)) };
+        let mut service = merge::without(&own.node, &["extends"]);
+        self.chain.push(key.clone());
+        if let Some(base) = self.base(file, &extends, problems) {
+            let base = self.loader.tags.strip(&base, &file.written.get(name).unwrap_or(own).node);
+            service =
+                merge::merged(&base, &service, &mut vec!["services".to_owned(), name.to_owned()], problems);
+        }
+        self.chain.pop();
+        self.loader.extended_nodes += service.weight();
+        self.done.insert(key, Arc::clone(&service));
+        Some(service)
+    }
+
+    fn base(&mut self, file: &Rc<File>, extends: &At, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
+        let name = if extends.is_map() {
+            extends.check_keys(&["file", "service"], problems);
+            extends.require("service", problems)?.text(problems)?
+        } else {
+            extends.text(problems)?
+        };
+        let file = match extends.get("file").filter(|at| !at.is_null()) {
+            Some(at) => self.open(&at, problems)?,
+            None => Rc::clone(file),
+        };
+        let error = if self.chain.contains(&(file.path.clone(), name.clone())) {
+            let chain: Vec<&str> = self.chain.iter().map(|(_, name)| name.as_str()).collect();
+            format!("extends cycle: {} -> {name}; remove one of the extends", chain.join(" -> "))
+        } else if !file.services.contains_key(&name) {
+            let file = if file.path.is_empty() { "this file" } else { &file.path };
+            format!("service {} not found in {file}; check the name, or set extends.file", shown(&name))
+        } else if self.chain.len() >= MAX_CHAIN {
+            format!("a chain of extends has at most {MAX_CHAIN} services")
+        } else {
+            return self.service(&file, &name, problems);
+        };
+        problems.error(extends, error);
+        None
+    }
+
+    fn open(&mut self, at: &At, problems: &mut Problems<'_>) -> Option<Rc<File>> {
+        let path = origin::clean(&at.file_path(problems)?);
+        if let Some(file) = self.files.get(&path) {
+            return Some(Rc::clone(file));
+        }
+        let origin = Origin {
+            name: path.clone().into(),
+            directory: origin::parent(&path),
+            ..problems.origin(at.place)
+        };
+        let documents = self.loader.open(origin, at, problems)?;
+        let root = documents.iter().fold(merge::map(at.place, Vec::new()), |root, document| {
+            self.loader.tags.overlay(&root, document, problems)
+        });
+        let file = Rc::new(File::new(path.clone(), &root, documents.last()?, problems));
+        self.files.insert(path, Rc::clone(&file));
+        Some(file)
+    }
+}

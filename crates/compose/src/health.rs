@@ -1,0 +1,193 @@
+//! `healthcheck:` and the checks of `x-muster.health`.
+
+use std::collections::BTreeMap;
+
+use model::service::{Check, Health};
+
+use super::problem::Problems;
+use super::service::{Draft, unsupported};
+use super::walk::{At, shown};
+
+/// The most failures in a row that may be waited for.
+const MAX_RETRIES: u32 = 1_000_000;
+
+/// `healthcheck:`. Without a `test` it adjusts the image's own check.
+pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+    const KNOWN: [&str; 7] =
+        ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
+    const NANOS: u64 = 1_000_000;
+    let (mut check, mut is_off, mut start_interval_ms) = (None, false, 0);
+    let mut times = Health::new(Check::None);
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.node.is_nothing() => {}
+            "test" => check = test(&value, problems),
+            "disable" => is_off = value.boolean(problems).unwrap_or(false),
+            "start_interval" => set_ms(&value, &mut start_interval_ms, problems),
+            _ if time(&key, &value, &mut times, problems) => {}
+            _ => unsupported(&value, &key, &[], &KNOWN, problems),
+        }
+    }
+    if is_off {
+        draft.container.health = Some(Health::new(Check::None));
+        return;
+    }
+    let mut fields = vec![("start_interval", "StartInterval", start_interval_ms * NANOS)];
+    if check.is_none() {
+        fields.extend([
+            ("interval", "Interval", times.interval_ms * NANOS),
+            ("timeout", "Timeout", times.timeout_ms * NANOS),
+            ("start_period", "StartPeriod", times.start_period_ms * NANOS),
+            ("retries", "Retries", times.retries.into()),
+        ]);
+    }
+    fields.retain(|(key, ..)| at.get(key).is_some_and(|value| !value.is_off()));
+    if !fields.is_empty() {
+        let fields = fields.into_iter().map(|(_, field, value)| (field, value)).collect();
+        draft.container.engine.config.insert("Healthcheck".to_owned(), fields);
+        if check.is_none() {
+            // The image's own times are unknown, so short ones here must not shorten the wait.
+            draft.deadline_ms.get_or_insert(times.patience_ms().max(Health::new(Check::None).patience_ms()));
+        }
+    }
+    draft.container.health = check.map(|check| Health { check, ..times });
+}
+
+/// `x-muster.health`: `http:` or `tcp:`, which the agent does, with the times of `healthcheck:`.
+pub(super) fn from_agent(at: &At, problems: &mut Problems<'_>) -> Option<Health> {
+    const KNOWN: [&str; 7] =
+        ["http", "tcp", "interval", "timeout", "retries", "start_period", "success_threshold"];
+    let mut check = None;
+    let mut times = Health::new(Check::None);
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.is_null() => {}
+            "http" => check = http(&value, problems),
+            "tcp" => check = tcp(&value, problems),
+            "success_threshold" => {
+                times.success_threshold =
+                    value.small(MAX_RETRIES, problems).filter(|number| *number > 0).unwrap_or(1);
+            }
+            _ if time(&key, &value, &mut times, problems) => {}
+            _ => unsupported(&value, &key, &[], &KNOWN, problems),
+        }
+    }
+    if at.get("http").is_none() && at.get("tcp").is_none() {
+        problems.error(at, "has neither http: nor tcp:");
+    }
+    Some(Health { check: check?, ..times })
+}
+
+fn time(key: &str, value: &At, times: &mut Health, problems: &mut Problems<'_>) -> bool {
+    match key {
+        "interval" => set_ms(value, &mut times.interval_ms, problems),
+        "timeout" => set_ms(value, &mut times.timeout_ms, problems),
+        "start_period" => {
+            times.start_period_ms = value.duration_ms(problems).unwrap_or(times.start_period_ms);
+        }
+        "retries" => match value.small(MAX_RETRIES, problems) {
+            Some(0) | None => {}
+            Some(number) => times.retries = number,
+        },
+        _ => return false,
+    }
+    true
+}
+
+fn set_ms(value: &At, into: &mut u64, problems: &mut Problems<'_>) {
+    match value.duration_ms(problems) {
+        // As in engines: 0 is the usual time.
+        Some(0) | None => {}
+        Some(ms) => *into = ms,
+    }
+}
+
+/// A text for a shell, or a list that begins with `NONE`, `CMD` or `CMD-SHELL`.
+fn test(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+    let shell = |words: &[String]| Check::Exec {
+        command: [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
+    };
+    if !at.is_list() {
+        return at.text(problems).map(|script| shell(&[script]));
+    }
+    let words = at.texts(problems);
+    match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        ["NONE", ..] => Some(Check::None),
+        ["CMD-SHELL", _, ..] => Some(shell(&words[1..])),
+        ["CMD", _, ..] => Some(Check::Exec { command: words.into_iter().skip(1).collect() }),
+        _ => {
+            let text = "must be a string, or a list that begins with CMD, CMD-SHELL or NONE";
+            problems.error(at, text);
+            None
+        }
+    }
+}
+
+fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+    let (mut port, mut path, mut host_header) = (None, "/".to_owned(), None);
+    let (mut headers, mut expect) = (BTreeMap::new(), Vec::new());
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            "port" => port = value.port(problems),
+            "path" => path = http_path(&value, problems)?,
+            "host" => {
+                host_header = value.text(problems).filter(|text| is_header_value(text, &value, problems))
+            }
+            "headers" => {
+                for (name, value) in value.entries(problems) {
+                    let Some(text) = value.text(problems) else { continue };
+                    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+                    if name.is_empty() || !name.bytes().all(is_token) {
+                        problems.error(&value, format!("{} is not a valid header name", shown(&name)));
+                    } else if is_header_value(&text, &value, problems) {
+                        headers.insert(name, text);
+                    }
+                }
+            }
+            "expect" => {
+                let codes = value.one_or_many(problems);
+                let code = |item: &At| u16::try_from(item.number(100, 599, problems)?).ok();
+                expect = codes.iter().filter_map(code).collect();
+            }
+            _ => unsupported(&value, &key, &[], &["port", "path", "host", "headers", "expect"], problems),
+        }
+    }
+    if port.is_none() && at.get("port").is_none() {
+        problems.error(at, "has no port: the container's port to check");
+    }
+    Some(Check::Http { port: port?, path, host_header, headers, expect })
+}
+
+fn http_path(at: &At, problems: &mut Problems<'_>) -> Option<String> {
+    let path = at.text(problems)?;
+    if path.starts_with('/') && path.len() <= 2048 && path.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Some(path);
+    }
+    problems.error(at, format!("{} is not a valid path; start it with / and encode spaces", shown(&path)));
+    None
+}
+
+fn is_header_value(text: &str, at: &At, problems: &mut Problems<'_>) -> bool {
+    let is_good = text.len() <= 4096 && !text.chars().any(char::is_control);
+    if !is_good {
+        problems.error(at, "a header has control characters or more than 4096 bytes");
+    }
+    is_good
+}
+
+fn tcp(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+    let mut port = None;
+    if !at.is_map() {
+        return at.port(problems).map(|port| Check::Tcp { port });
+    }
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            "port" => port = value.port(problems),
+            _ => unsupported(&value, &key, &[], &["port"], problems),
+        }
+    }
+    if port.is_none() && at.get("port").is_none() {
+        problems.error(at, "has no port: the container's port to check");
+    }
+    Some(Check::Tcp { port: port? })
+}

@@ -1,0 +1,314 @@
+//! From texts to one tree: YAML, interpolation, `include`, `extends`, and each document merged over those before it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use model::document::go_yaml;
+use model::document::tree::{Entry, Node, ParseError, Place, Scalar, Value};
+use model::document::yaml;
+use model::document::yaml::{Budget, MAX_NODES, Yaml};
+
+use super::interpolate::Replacing;
+use super::merge::{self, Tags};
+use super::origin::Origin;
+use super::problem::Problems;
+use super::walk::{At, shown};
+use super::{Fallback, Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_LOADED, MAX_TEXT, extends, include};
+
+/// The most YAML documents in one file.
+const MAX_DOCUMENTS: usize = 32;
+
+/// Loads the files of a project, within limits that all of them share.
+pub(super) struct Loader<'a> {
+    pub(super) env: &'a dyn Lookup,
+    pub(super) tags: Tags,
+    /// The paths of the files that are being included, outermost first.
+    pub(super) including: Vec<String>,
+    /// How many nodes `extends` has produced.
+    pub(super) extended_nodes: usize,
+    texts: &'a dyn Lookup,
+    nodes: Budget,
+    /// How many more bytes may be read or produced by interpolation.
+    bytes: usize,
+    /// Unset variables that have had their warning.
+    reported: BTreeSet<String>,
+}
+
+/// The variables that Compose itself defines.
+pub(super) fn predefined(input: &Input<'_>) -> BTreeMap<String, String> {
+    let name = input.project.map(str::to_owned).or_else(|| super::declared_name(input));
+    name.map(|name| ("COMPOSE_PROJECT_NAME".to_owned(), name)).into_iter().collect()
+}
+
+/// The last non-empty `name:`, whatever else is wrong with the files.
+pub(super) fn name(input: &Input<'_>) -> Option<String> {
+    let (mut loader, mut problems) = (Loader::new(input.env, input.env_files), Problems::new(input.files));
+    let documents = input.files.iter().filter_map(|file| loader.documents(file.text, 0, &mut problems));
+    let names = documents.flatten().filter_map(|root| Some(root.get("name")?.text()?.to_owned()));
+    names.rev().find(|name| !name.is_empty())
+}
+
+/// All files as one tree. `None` when there is none; the problems say why.
+pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At> {
+    if input.files.is_empty() || input.files.len() > MAX_FILES {
+        problems.error_of_all(format!("a project has 1 to {MAX_FILES} files"));
+        return None;
+    }
+    let predefined = predefined(input);
+    let env = Fallback(&predefined, input.env);
+    let mut loader = Loader::new(&env, input.env_files);
+    let mut root = merge::map(Place::default(), Vec::new());
+    for (number, file) in (0..).zip(input.files) {
+        for document in loader.documents(file.text, number, problems)? {
+            root = loader.apply(&root, &document, problems)?;
+        }
+    }
+    if problems.has_errors() {
+        return None;
+    }
+    if root.weight() > MAX_NODES || expanded(&root) > MAX_EXPANDED {
+        problems.error_of_all("the files become too large when anchors and extends are followed");
+        return None;
+    }
+    Some(At::root(root))
+}
+
+impl<'a> Loader<'a> {
+    fn new(env: &'a dyn Lookup, texts: &'a dyn Lookup) -> Self {
+        Self {
+            env,
+            tags: Tags::default(),
+            including: Vec::new(),
+            extended_nodes: 0,
+            texts,
+            nodes: Budget::default(),
+            bytes: MAX_EXPANDED,
+            reported: BTreeSet::new(),
+        }
+    }
+
+    /// Merges a document over `base`, with what it includes and extends.
+    pub(super) fn apply(
+        &mut self,
+        base: &Arc<Node>,
+        document: &Arc<Node>,
+        problems: &mut Problems<'_>,
+    ) -> Option<Arc<Node>> {
+        let included = include::load(self, document, problems)?;
+        let own = self.tags.overlay(&included, document, problems);
+        let own = extends::resolve(self, &own, document, problems)?;
+        Some(merge::merged(&self.tags.strip(base, document), &own, &mut Vec::new(), problems))
+    }
+
+    /// The text of a file that `at` names; empty if it is missing and not required.
+    pub(super) fn text(
+        &mut self,
+        path: &str,
+        is_required: bool,
+        at: &At,
+        problems: &mut Problems<'_>,
+    ) -> Option<String> {
+        let Some(text) = self.texts.get(path).or_else(|| (!is_required).then(String::new)) else {
+            problems.error(at, not_found(path));
+            return None;
+        };
+        self.spend(text.len(), at, problems).then_some(text)
+    }
+
+    /// Counts text against the limit, and returns whether it fits.
+    pub(super) fn spend(&mut self, bytes: usize, at: &At, problems: &mut Problems<'_>) -> bool {
+        self.bytes = self.bytes.saturating_sub(bytes);
+        if self.bytes == 0 {
+            problems.error(
+                at,
+                format!("the files exceed {} MiB in total; split the project", MAX_EXPANDED >> 20),
+            );
+        }
+        self.bytes > 0
+    }
+
+    /// The documents of a Compose file that `at` names.
+    pub(super) fn open<'f>(
+        &mut self,
+        origin: Origin<'f>,
+        at: &At,
+        problems: &mut Problems<'f>,
+    ) -> Option<Vec<Arc<Node>>> {
+        if at.node.text().is_some_and(|path| path.contains("://") || path.starts_with("git@")) {
+            problems.error(at, "remote Compose files are not supported; download the file and use its path");
+            return None;
+        }
+        let text = self.text(&origin.name, true, at, problems)?;
+        let Some(number) = problems.add_file(origin) else {
+            problems.error(
+                at,
+                format!("include and extends load more than {MAX_LOADED} files; split the project"),
+            );
+            return None;
+        };
+        self.documents(&text, number, problems)
+    }
+
+    /// The documents of a text, interpolated.
+    fn documents(&mut self, text: &str, file: u16, problems: &mut Problems<'_>) -> Option<Vec<Arc<Node>>> {
+        let start = Place { file, line: 0, column: 0 };
+        let (roots, tags) = parse(text, file, &mut self.nodes)
+            .map_err(|error| problems.error_at(error.place, "", error.reason))
+            .ok()?;
+        let stray = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
+        if roots.is_empty() || stray.is_some() {
+            problems.error_at(stray.map_or(start, |root| root.place), "", "must be a map with services:");
+            return None;
+        }
+        self.tags.add(tags, problems);
+        let variables = problems.origin(start).variables;
+        let env = Fallback(self.env, &*variables);
+        let replacing = Replacing { env: &env, unset: BTreeSet::new(), budget: self.bytes };
+        let mut pass = Pass {
+            replacing,
+            reported: &mut self.reported,
+            problems,
+            done: HashMap::new(),
+            path: Vec::new(),
+        };
+        let documents = roots.iter().map(|root| pass.root(root)).collect();
+        self.bytes = pass.replacing.budget;
+        Some(documents)
+    }
+}
+
+/// The error for a text file that the caller does not have. The console matches its wording to ask for the file.
+pub(super) fn not_found(path: &str) -> String {
+    format!("the file {} was not given or does not exist; check the path", shown(path))
+}
+
+/// The non-empty documents of a file, and the tags in them.
+type Parsed = (Vec<Arc<Node>>, Vec<(Place, String)>);
+
+fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
+    let place = Place { file, line: 0, column: 0 };
+    if text.len() > MAX_TEXT {
+        return Err(ParseError { place, reason: format!("the file has more than {} MiB", MAX_TEXT >> 20) });
+    }
+    // YAML reads all three line endings as a line feed.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let (mut roots, mut all_tags, mut skipped) = (Vec::new(), Vec::new(), 0);
+    for _ in 0..MAX_DOCUMENTS {
+        // Earlier documents become blank lines, which keeps the line numbers.
+        let lines = (0..).zip(text.split_inclusive('\n'));
+        let rest: String = lines.map(|(index, line)| if index < skipped { "\n" } else { line }).collect();
+        let (Yaml { root, second, tags }, left) = go_yaml::parse(&rest, |text| {
+            let mut left = budget.clone();
+            Ok((yaml::parse(text, file, &mut left)?, left))
+        })
+        .map_err(|error| explained(&text, &error))?;
+        *budget = left;
+        roots.extend(root.filter(|root| !is_null(root)));
+        all_tags.extend(tags);
+        match second {
+            Some(second) => skipped = second.line.saturating_sub(1),
+            None => return Ok((roots, all_tags)),
+        }
+    }
+    Err(ParseError {
+        place,
+        reason: format!("more than {MAX_DOCUMENTS} YAML documents; combine some of them"),
+    })
+}
+
+/// A syntax error, with the fix where its cause is invisible in an editor.
+fn explained(text: &str, error: &ParseError) -> ParseError {
+    let near = (1..=error.place.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.place.line);
+    let hints = near.filter_map(|(number, line)| {
+        if line.contains('\u{a0}') {
+            return Some(format!("; replace the no-break space in line {number} with a space"));
+        }
+        line.trim_start_matches(' ').starts_with('\t').then(|| format!("; indent line {number} with spaces"))
+    });
+    ParseError {
+        place: error.place,
+        reason: format!("invalid YAML: {}{}", error.reason, hints.take(1).collect::<String>()),
+    }
+}
+
+fn is_null(node: &Node) -> bool {
+    matches!(node.value, Value::Scalar(_)) && node.is_nothing()
+}
+
+/// Interpolates one file. Shared nodes stay shared, so that aliases cost nothing.
+struct Pass<'a, 'f> {
+    replacing: Replacing<'a>,
+    reported: &'a mut BTreeSet<String>,
+    problems: &'a mut Problems<'f>,
+    done: HashMap<*const Node, Arc<Node>>,
+    path: Vec<String>,
+}
+
+impl Pass<'_, '_> {
+    /// Top-level extensions only exist to be aliased, and each alias is followed where it is used.
+    fn root(&mut self, root: &Node) -> Arc<Node> {
+        let read =
+            root.entries().iter().filter(|entry| !entry.key.starts_with("x-") || entry.key == "x-muster");
+        merge::map(root.place, read.map(|entry| self.entry(entry)).collect())
+    }
+
+    fn entry(&mut self, entry: &Entry) -> Entry {
+        self.path.push(entry.key.chars().take(64).collect());
+        let value = self.node(&entry.value);
+        self.path.pop();
+        Entry { key: entry.key.clone(), place: entry.place, value }
+    }
+
+    fn node(&mut self, node: &Arc<Node>) -> Arc<Node> {
+        if let Some(done) = self.done.get(&Arc::as_ptr(node)) {
+            return Arc::clone(done);
+        }
+        let replaced = match &node.value {
+            Value::Scalar(scalar) => self.scalar(node, scalar),
+            Value::List(items) => {
+                let items = items.iter().map(|item| self.node(item)).collect();
+                Arc::new(Node::new(node.place, Value::List(items)))
+            }
+            Value::Map(entries) => {
+                let entries = entries.iter().map(|entry| self.entry(entry)).collect();
+                Arc::new(Node::new(node.place, Value::Map(entries)))
+            }
+        };
+        self.done.insert(Arc::as_ptr(node), Arc::clone(&replaced));
+        replaced
+    }
+
+    fn scalar(&mut self, node: &Arc<Node>, scalar: &Scalar) -> Arc<Node> {
+        if !scalar.text.contains('$') {
+            return Arc::clone(node);
+        }
+        if ["$PWD", "${PWD"].iter().any(|start| scalar.text.starts_with(start)) {
+            self.problems.from_pwd.insert(node.place);
+        }
+        let replacing = &mut self.replacing;
+        let text = match replacing.text(&scalar.text) {
+            Ok(text) => text,
+            Err(reason) => {
+                self.problems.error_at(node.place, &self.path.join("."), reason);
+                String::new()
+            }
+        };
+        for name in std::mem::take(&mut replacing.unset) {
+            if self.reported.insert(name.clone()) {
+                let text = format!("the variable {name} is not set and becomes empty");
+                self.problems.warn_at(node.place, &self.path.join("."), text);
+            }
+        }
+        // An empty variable is an empty text, where nothing at all would be null.
+        Arc::new(Node::new(node.place, Value::Scalar(Scalar { text, is_text: true })))
+    }
+}
+
+/// How much text a walk meets.
+fn expanded(node: &Node) -> usize {
+    match &node.value {
+        Value::Scalar(scalar) => scalar.text.len(),
+        Value::List(items) => items.iter().map(|item| expanded(item)).sum(),
+        Value::Map(entries) => entries.iter().map(|entry| entry.key.len() + expanded(&entry.value)).sum(),
+    }
+}

@@ -1,0 +1,52 @@
+//! Routes for configurations, their secrets, assignments, rollouts and overrides.
+
+mod assignments;
+pub(crate) mod config_json;
+mod config_secrets;
+mod configs;
+mod drafts;
+mod overrides;
+mod reach;
+mod rollouts;
+
+use server_base::http::problem::ApiError;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::ChangeError;
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(configs::list, configs::create))
+        .routes(routes!(configs::import))
+        .routes(routes!(drafts::check_draft))
+        .routes(routes!(drafts::diff_drafts))
+        .routes(routes!(configs::show, configs::change, configs::remove))
+        .routes(routes!(configs::revisions, configs::add_revision))
+        .routes(routes!(configs::show_revision))
+        .routes(routes!(configs::diff_revisions))
+        .routes(routes!(config_secrets::list))
+        .routes(routes!(config_secrets::set, config_secrets::remove))
+        .routes(routes!(assignments::list, assignments::create))
+        .routes(routes!(reach::preview))
+        .routes(routes!(assignments::show, assignments::change, assignments::remove))
+        .routes(routes!(assignments::set_revision))
+        .routes(routes!(rollouts::pause))
+        .routes(routes!(rollouts::resume))
+        .routes(routes!(rollouts::abort))
+        .routes(routes!(reach::agents))
+        .routes(routes!(overrides::pin, overrides::unpin))
+}
+
+impl From<ChangeError> for ApiError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::Store(error) => error.into(),
+            ChangeError::Unknown(_) => Self::not_found(error.to_string()),
+            ChangeError::Meanwhile => Self::changed(error.to_string()),
+            ChangeError::Seal(error) => Self::internal(&error),
+            ChangeError::State(_) | ChangeError::Secret(_) => Self::conflict(error.to_string()),
+        }
+    }
+}

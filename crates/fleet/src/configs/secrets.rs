@@ -1,0 +1,176 @@
+//! The secrets that configurations reference: opened once, held in the plan, and filled into offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use agent_config::redact::redact_message;
+use agent_config::secret::{Scrubber, references, render};
+use agent_config::{ConfigFiles, Problem};
+use model::RevisionId;
+use opamp_proto::server::ConfigOffer;
+use opamp_server::Server;
+use serde_json::json;
+use server_base::secrets::Sealer;
+use store::{AuditEntry, ConfigSecret, Store, StoreError};
+use zeroize::Zeroizing;
+
+use super::{ChangeError, Configs, Plan, checked};
+use crate::opamp::Endpoint;
+
+type Version = (ConfigSecret, Zeroizing<String>);
+
+/// All versions of all secrets.
+pub(crate) struct Secrets {
+    sealer: Sealer,
+    /// Current versions first, by name.
+    versions: Vec<Version>,
+    /// Knows retired versions too.
+    pub(crate) scrubber: Scrubber,
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}
+
+impl Secrets {
+    pub(super) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
+        let open = |row: ConfigSecret| {
+            let bytes = sealer.open(&ConfigSecret::sealed_as(&row.name, row.version), &row.sealed).ok()?;
+            Some((row, Zeroizing::new(std::str::from_utf8(&bytes).ok()?.to_owned())))
+        };
+        let versions: Option<_> = store.config_secrets().await?.into_iter().map(open).collect();
+        Ok(Self::new(sealer, versions.ok_or(StoreError::Corrupt("configuration secret"))?))
+    }
+
+    fn new(sealer: Sealer, mut versions: Vec<Version>) -> Self {
+        versions.sort_by(|(a, _), (b, _)| (!a.is_current, &a.name).cmp(&(!b.is_current, &b.name)));
+        let scrubber = Scrubber::new(versions.iter().map(|(row, value)| (row.name.as_str(), value.as_str())));
+        Self { sealer, versions, scrubber }
+    }
+
+    /// A copy in which `name` is retired, and replaced if `new` is given.
+    fn replacing(&self, name: &str, new: Option<Version>) -> Self {
+        let mut versions = self.versions.clone();
+        versions.iter_mut().for_each(|(row, _)| row.is_current &= row.name != name);
+        versions.extend(new);
+        Self::new(self.sealer.clone(), versions)
+    }
+
+    fn get(&self, name: &str) -> Option<&Version> {
+        self.versions.iter().find(|(row, _)| row.is_current && row.name == name)
+    }
+
+    /// The current versions, by name.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &ConfigSecret> {
+        self.versions.iter().map(|(row, _)| row).filter(|row| row.is_current)
+    }
+
+    /// The offer for these files, with the secrets filled in.
+    pub(crate) fn offer(&self, files: &ConfigFiles) -> Result<Arc<ConfigOffer>, Problem> {
+        let rendered = render(files, |name| self.get(name).map(|(_, value)| value.as_str()))?;
+        if rendered == *files {
+            return Ok(ConfigOffer::new(files.to_wire()));
+        }
+        // Viewers see the hash and the rest of the text, so an unkeyed hash would let them test guesses.
+        let hash = self.sealer.fingerprint("config-offer", &[files.hash(), rendered.hash()].concat());
+        Ok(ConfigOffer::with_hash(rendered.to_wire(), hash.to_vec().into()))
+    }
+
+    /// Free text without stored secrets and without anything that looks like a secret.
+    pub(crate) fn mask(&self, text: &str) -> String {
+        redact_message(&self.scrubber.text(text))
+    }
+}
+
+impl Configs {
+    /// Sets a secret, and offers the new value to all agents that use it. Setting the same value changes nothing.
+    pub(crate) async fn set_secret(
+        &self,
+        server: &Server<Endpoint>,
+        name: String,
+        value: Zeroizing<String>,
+        by: AuditEntry,
+    ) -> Result<ConfigSecret, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let old = &plan.secrets;
+        if let Some((row, _)) = old.get(&name).filter(|(_, current)| *current == value) {
+            return Ok(row.clone());
+        }
+        let versions = old.versions.iter().filter(|(row, _)| row.name == name).map(|(row, _)| row.version);
+        let version = versions.max().unwrap_or(0) + 1;
+        let sealed = old.sealer.seal(&ConfigSecret::sealed_as(&name, version), value.as_bytes())?;
+        let created_by = by.actor.name.clone();
+        let row = ConfigSecret { name, version, sealed, created_by, created_at: by.at, is_current: true };
+        let next =
+            plan.with_secrets(old.replacing(&row.name, Some((row.clone(), value))), &self.store).await?;
+        for known in next.revisions() {
+            if let Some(files) = known.files.as_ref().filter(|files| old.offer(files).is_ok()) {
+                next.secrets
+                    .offer(files)
+                    .map_err(|problem| unusable(&known.config, known.number, &problem))?;
+            }
+        }
+        self.store.put_config_secret(row.clone(), by.with(None, Some(json!({ "version": version })))).await?;
+        self.set_plan(next);
+        Self::decide_all(server).await;
+        Ok(row)
+    }
+
+    /// Removes a secret that is not in use; false if there is no such secret.
+    pub(crate) async fn remove_secret(&self, name: &str, by: AuditEntry) -> Result<bool, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let Some((row, _)) = plan.secrets.get(name) else { return Ok(false) };
+        if let Some(users) = self.secret_users().await?.remove(name) {
+            let users = Vec::from_iter(users).join(", ");
+            return Err(ChangeError::Secret(format!(
+                "secret {name:?} is used by {users}; save and roll out a revision without it first"
+            )));
+        }
+        let next = plan.with_secrets(plan.secrets.replacing(name, None), &self.store).await?;
+        let entry = by.with(Some(json!({ "version": row.version })), None);
+        self.store.retire_config_secret(name.to_owned(), entry).await?;
+        self.set_plan(next);
+        Ok(true)
+    }
+
+    /// For each secret, the configurations whose latest, assigned or pinned revisions reference it.
+    pub(crate) async fn secret_users(&self) -> Result<BTreeMap<String, BTreeSet<String>>, StoreError> {
+        let (mut revisions, mut cursor) = (self.plan().revisions_in_use(), None);
+        loop {
+            let page = self.store.configs(None, cursor, 500).await?;
+            revisions.extend(page.items.iter().map(|config| config.latest.id));
+            cursor = page.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        let mut users: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for id in revisions {
+            let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };
+            for name in checked(&files).iter().flat_map(references) {
+                users.entry(name).or_default().insert(config.clone());
+            }
+        }
+        Ok(users)
+    }
+
+    /// Refuses a revision whose secrets cannot be filled in, such as an old one whose secret has been removed.
+    pub(super) async fn require_secrets(&self, plan: &Plan, id: RevisionId) -> Result<(), ChangeError> {
+        if let Some((config, row, files)) = self.store.revision_by_id(id).await?
+            && let Ok(files) = checked(&files)
+        {
+            plan.secrets.offer(&files).map_err(|problem| unusable(&config, row.number, &problem))?;
+        }
+        Ok(())
+    }
+}
+
+fn unusable(config: &str, number: u32, problem: &Problem) -> ChangeError {
+    let Problem { file, line, column, message, .. } = problem;
+    ChangeError::Secret(format!("{config} revision {number}: {file}:{line}:{column}: {message}"))
+}

@@ -1,0 +1,42 @@
+//! The state that fleet routes work with.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use server_base::http::problem::ApiError;
+
+use crate::agents::Fleet;
+use crate::configs::Configs;
+use crate::enrolment::Credentials;
+use crate::opamp::Endpoint;
+
+/// The server's shared context, which it dereferences to, and the fleet state. Clones are cheap.
+#[derive(Debug, Clone)]
+pub struct Context {
+    pub(crate) base: server_base::Context,
+    pub(crate) fleet: Arc<Fleet>,
+    pub(crate) server: Server<Endpoint>,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) configs: Arc<Configs>,
+}
+
+impl Deref for Context {
+    type Target = server_base::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
+}
+
+impl AsRef<server_base::Context> for Context {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
+}
+
+/// Parses the `uid` path parameter.
+pub(crate) fn instance_uid(text: &str) -> Result<InstanceUid, ApiError> {
+    text.parse().map_err(|error: opamp_proto::uid::InvalidUid| ApiError::parameter("uid", error.to_string()))
+}

@@ -1,0 +1,213 @@
+//! Loads the fleet's state and serves agents. Each listening socket has its own thread and single-threaded runtime;
+//! background tasks run on the caller's runtime.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use opamp_proto::ServerCapabilities;
+use opamp_proto::server::SessionSettings;
+use opamp_proto::wire::ServerCapabilities as Bit;
+use opamp_server::{Server, TlsSource};
+use server_base::events::Hub;
+use server_base::http::client_address::TrustedProxies;
+use server_base::secrets::Sealer;
+use server_base::tasks::stopped;
+use store::{Store, StoreError};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::Context;
+use crate::agents::{self, Fleet};
+use crate::configs::{Configs, Rollouts};
+use crate::enrolment::Credentials;
+use crate::metrics::Metrics;
+use crate::opamp::{Census, Endpoint, Watched, WriteBehind};
+
+/// The path of the OpAMP endpoint (MODEL-7).
+pub const OPAMP_PATH: &str = "/v1/opamp";
+
+/// How long agents may take to close at shutdown; the whole stop is bounded by ten seconds.
+const CLOSE_AGENTS: Duration = Duration::from_secs(4);
+
+/// The server's settings that concern the fleet.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// Maximum number of stored agents.
+    pub max_agents: Option<u64>,
+    /// Maximum size of an OpAMP message in bytes.
+    pub max_message: opamp_proto::limits::MessageLimit,
+    /// Proxies whose forwarded headers are trusted.
+    pub trusted_proxies: TrustedProxies,
+    /// Interval between writes of agent reports.
+    pub write_behind: Duration,
+    /// How long a disconnected agent is kept.
+    pub agent_expiry: Option<Duration>,
+    /// How long a rollout waits for an agent's answer.
+    pub rollout_patience: Option<Duration>,
+}
+
+/// The fleet's state in one server process. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Runtime {
+    pub(crate) settings: Settings,
+    pub(crate) store: Store,
+    pub(crate) server: Server<Endpoint>,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) census: Arc<Census>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) configs: Arc<Configs>,
+}
+
+impl Runtime {
+    /// Loads credentials and assignments from the store.
+    pub async fn load(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        settings: Settings,
+    ) -> Result<Self, StoreError> {
+        let credentials = Arc::new(Credentials::default());
+        for (hash, credential) in store.credential_hashes().await? {
+            credentials.add(hash, &credential);
+        }
+        let counts = store.agent_counts().await?;
+        let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
+        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone()).await?);
+        let endpoint = Endpoint {
+            store: store.clone(),
+            credentials: credentials.clone(),
+            outgoing: Arc::default(),
+            hub: hub.clone(),
+            configs: configs.clone(),
+            census: census.clone(),
+            counters: Arc::default(),
+            proxies: settings.trusted_proxies.clone(),
+            epoch: store.server_epoch(),
+            sessions: AtomicU64::new(0),
+            watched: Watched::default(),
+        };
+        let server = Server::new(endpoint, protocol_settings(&settings));
+        Ok(Self { settings, store, server, credentials, census, hub, configs })
+    }
+
+    /// The state for the routes of [`crate::api`].
+    pub fn context(&self, base: server_base::Context) -> Context {
+        let Self { store, server, credentials, census, hub, configs, .. } = self.clone();
+        let fleet = Arc::new(Fleet::new(store, server.clone(), census, hub, configs.clone()));
+        Context { base, fleet, server, credentials, configs }
+    }
+
+    /// The OpAMP endpoint's metrics.
+    pub fn metrics(&self) -> Metrics {
+        Metrics(self.clone())
+    }
+
+    /// Accepts agents on `sockets` and starts the background tasks.
+    pub fn start(
+        &self,
+        base: &server_base::Context,
+        sockets: Vec<std::net::TcpListener>,
+    ) -> io::Result<Serving> {
+        let config = base.certificates.as_ref().map(|source| source.server_config(&[b"http/1.1"]));
+        let config = config.transpose().map_err(io::Error::other)?;
+        let tls = config.map(|config| -> TlsSource { Arc::new(move || config.clone()) });
+        let (end, ending) = watch::channel(false);
+        let mut threads = Vec::new();
+        for (number, socket) in sockets.into_iter().enumerate() {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let agents = AgentThread {
+                server: self.server.clone(),
+                tls: tls.clone(),
+                stopping: base.stopping.clone(),
+                ending: ending.clone(),
+            };
+            let body = move || runtime.block_on(agents.run(socket));
+            threads.push(std::thread::Builder::new().name(format!("agents-{number}")).spawn(body)?);
+        }
+        let writer = WriteBehind {
+            store: self.store.clone(),
+            server: self.server.clone(),
+            outgoing: self.server.handler().outgoing.clone(),
+            hub: self.hub.clone(),
+            interval: self.settings.write_behind,
+            kept: Vec::new(),
+        };
+        self.start_tasks(base);
+        Ok(Serving { server: self.server.clone(), end, writer: tokio::spawn(writer.run(ending)), threads })
+    }
+
+    fn start_tasks(&self, base: &server_base::Context) {
+        base.spawn(agents::silence::run(self.server.clone()));
+        base.spawn(agents::alive::run(self.clone()));
+        base.spawn(agents::expiry::run(self.clone()));
+        let Self { configs, server, store, hub, settings, .. } = self.clone();
+        base.spawn(Rollouts::new(configs, server, store, hub, settings.rollout_patience).run());
+    }
+}
+
+/// A running OpAMP endpoint.
+#[derive(Debug)]
+pub struct Serving {
+    server: Server<Endpoint>,
+    end: watch::Sender<bool>,
+    writer: tokio::task::JoinHandle<()>,
+    threads: Vec<std::thread::JoinHandle<()>>,
+}
+
+impl Serving {
+    /// Asks connected agents to reconnect later, and waits briefly for them to close.
+    pub async fn close_connections(&self) {
+        self.server.close(CLOSE_AGENTS).await;
+    }
+
+    /// Stores the pending reports and ends the threads.
+    pub async fn finish(self) {
+        self.end.send_replace(true);
+        let _ = self.writer.await;
+        let join = move || self.threads.into_iter().for_each(|thread| drop(thread.join()));
+        let _ = tokio::task::spawn_blocking(join).await;
+    }
+}
+
+/// What a thread that serves agents has.
+struct AgentThread {
+    server: Server<Endpoint>,
+    tls: Option<TlsSource>,
+    stopping: watch::Receiver<bool>,
+    ending: watch::Receiver<bool>,
+}
+
+impl AgentThread {
+    async fn run(mut self, socket: std::net::TcpListener) {
+        let mut stopping = self.stopping.clone();
+        let stop = async move { stopped(&mut stopping).await };
+        let served = match TcpListener::from_std(socket) {
+            Ok(listener) => self.server.serve(listener, self.tls.clone(), stop).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = served {
+            tracing::error!(%error, "a thread cannot accept agents any more");
+        }
+        let _ = self.ending.wait_for(|end| *end).await;
+    }
+}
+
+fn protocol_settings(config: &Settings) -> opamp_server::Settings {
+    // Only what works (S6).
+    let capabilities: ServerCapabilities = [
+        Bit::AcceptsStatus,
+        Bit::OffersRemoteConfig,
+        Bit::AcceptsEffectiveConfig,
+        Bit::AcceptsPackagesStatus,
+    ]
+    .into_iter()
+    .collect();
+    opamp_server::Settings {
+        path: OPAMP_PATH.to_owned(),
+        max_message: config.max_message,
+        session: SessionSettings { capabilities, ..SessionSettings::default() },
+        ..opamp_server::Settings::default()
+    }
+}

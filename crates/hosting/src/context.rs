@@ -1,0 +1,29 @@
+//! The state that hosting routes work with.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use crate::hosts::install::Agents;
+use crate::services::Services;
+
+/// The server's shared context, which it dereferences to, and the hosting state. Clones are cheap.
+#[derive(Debug, Clone)]
+pub struct Context {
+    pub(crate) base: server_base::Context,
+    pub(crate) services: Arc<Services>,
+    pub(crate) agents: Arc<Agents>,
+}
+
+impl Deref for Context {
+    type Target = server_base::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
+}
+
+impl AsRef<server_base::Context> for Context {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
+}

@@ -1,0 +1,31 @@
+//! Routes for administering hosts, and the endpoint that host agents call.
+
+mod endpoint;
+mod hosts;
+
+use axum::Router;
+use axum::routing::{get, post};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::install::INSTALL_PATH;
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(hosts::list))
+        .routes(routes!(hosts::show, hosts::change, hosts::remove))
+        .routes(routes!(hosts::log))
+        .routes(routes!(hosts::tokens, hosts::create_token))
+        .routes(routes!(hosts::revoke_token))
+}
+
+/// The routes that host agents call.
+pub fn host_endpoint() -> Router<Context> {
+    Router::new()
+        .route(host_proto::join::JOIN_PATH, post(endpoint::join))
+        .route(host_proto::join::CONNECT_PATH, get(endpoint::connect))
+        .route(&format!("{}/{{sha256}}", host_proto::join::BLOBS_PATH), get(endpoint::blob))
+        .route(INSTALL_PATH, get(endpoint::script))
+        .route("/api/agent/v1/binary/{arch}", get(endpoint::binary))
+}

@@ -1,0 +1,70 @@
+//! The server side of hosting. One module is one feature, with its logic, routes and background task. `live` holds
+//! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
+
+mod context;
+mod hosts;
+mod live;
+pub mod metrics;
+mod services;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use server_base::events::Hub;
+use server_base::secrets::Sealer;
+use store::{Store, StoreError};
+use utoipa_axum::router::OpenApiRouter;
+
+pub use context::Context;
+use hosts::install::Agents;
+pub use hosts::routes::host_endpoint;
+pub use services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
+use services::{Services, controller};
+
+/// The hosting routes of `/api/v1`.
+pub fn api() -> OpenApiRouter<Context> {
+    OpenApiRouter::new().merge(hosts::routes::router()).merge(services::routes::router())
+}
+
+/// The hosting state in one server process. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Runtime {
+    services: Arc<Services>,
+    agents: Arc<Agents>,
+}
+
+impl Runtime {
+    /// Loads the projects from the store. Nothing is scheduled before [`Self::start`].
+    pub async fn load(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        data_dir: &Path,
+        ranges: Ranges,
+    ) -> Result<Self, StoreError> {
+        let services = Services::load(store, sealer, hub, Arc::default(), ranges).await?;
+        Ok(Self { services, agents: Arc::new(Agents::new(data_dir, ranges.networks)) })
+    }
+
+    /// The state for the routes of [`api()`] and [`host_endpoint`].
+    pub fn context(&self, base: server_base::Context) -> Context {
+        Context { base, services: self.services.clone(), agents: self.agents.clone() }
+    }
+
+    /// Starts the background tasks.
+    pub fn start(&self, base: &server_base::Context) {
+        if let Some(queue) = self.services.take_queue() {
+            tokio::spawn(controller::run(self.services.clone(), queue, base.stopping.clone()));
+        }
+    }
+
+    /// Waits until every host has disconnected.
+    pub async fn disconnected(&self) {
+        self.services.live.all_gone().await;
+    }
+
+    /// Counts hosts, services and deployments by state.
+    pub async fn metrics(&self) -> Result<metrics::Hosting, StoreError> {
+        metrics::Hosting::look(&self.services).await
+    }
+}

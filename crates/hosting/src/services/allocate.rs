@@ -1,0 +1,274 @@
+//! What was decided gets its identifiers and addresses. The controller is the only one that gives any, so what is free
+//! when it looks is free when it writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use host_proto::id::{NetworkId, ReplicaId, VolumeId};
+use model::UnixMillis;
+use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
+use model::service::{JoinedNetwork, NetworkSpec};
+use scheduler::address::free_ip;
+use scheduler::blocks::{known_place, lost};
+use scheduler::left::{Left, left};
+use scheduler::place::lacks;
+use scheduler::{Change, HostView};
+use store::{ProjectWrite, StoreError};
+
+use super::Services;
+
+/// What was given in this step.
+struct Given {
+    networks: Vec<NetworkPlace>,
+    volumes: Vec<VolumePlace>,
+    /// On each network, the last of which is where the search goes on.
+    addresses: BTreeMap<NetworkId, Vec<Ipv4Addr>>,
+    writes: Vec<ProjectWrite>,
+}
+
+impl Services {
+    /// The writes of what was decided.
+    pub(super) async fn allocated(
+        &self,
+        world: &ProjectWorld,
+        hosts: &[HostView],
+        changes: Vec<Change>,
+        now: UnixMillis,
+    ) -> Result<Vec<ProjectWrite>, StoreError> {
+        let mut given = Given {
+            networks: Vec::new(),
+            volumes: world.volumes.clone(),
+            addresses: BTreeMap::new(),
+            writes: Vec::new(),
+        };
+        let deployment = world.deployment.as_ref().map(|it| it.id);
+        for change in changes {
+            let write = match change {
+                Change::Add { service_id, release_id, number, host_id, phase } => {
+                    let Some(release) = world.releases.get(&release_id) else { continue };
+                    let Some(host) = hosts.iter().find(|view| view.host.id == host_id) else { continue };
+                    // Nobody is sent to a host without all that its release names.
+                    if let Some(lacks) = lacks(release) {
+                        tracing::error!(host = %host_id, "no replica is made: {lacks}");
+                        continue;
+                    }
+                    self.volumes(world, release, host, &mut given, now)?;
+                    // In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+                    let previous = world
+                        .replicas_of(&service_id)
+                        .filter(|it| it.number == number && phase == model::hosting::Phase::Preparing);
+                    let previous: Vec<Address> = previous.flat_map(|it| it.addresses.clone()).collect();
+                    let addresses = self.addresses(world, release, host, &previous, &mut given).await?;
+                    let Some(addresses) = addresses else {
+                        tracing::error!(host = %host_id, "no addresses are left for another network or replica");
+                        continue;
+                    };
+                    ProjectWrite::Add(Box::new(Replica {
+                        id: ReplicaId::generate(unsigned(now), random()?),
+                        service_id,
+                        release_id,
+                        host_id,
+                        number,
+                        phase,
+                        phase_since: now,
+                        addresses,
+                        created_at: now,
+                        report: None,
+                        reported_since: None,
+                    }))
+                }
+                Change::Phase { replica_id, phase } => ProjectWrite::Phase(replica_id, phase),
+                Change::Adopt { replica_id, release_id } => ProjectWrite::Adopt(replica_id, release_id),
+                Change::PinImage { release_id, scope, digest } => {
+                    ProjectWrite::PinImage(release_id, scope, digest)
+                }
+                Change::RecordVolume { host_id, spec } => {
+                    ProjectWrite::Volume(volume_place(world, host_id, spec, now)?)
+                }
+                Change::Forget(id) => ProjectWrite::Forget(id),
+                Change::Leave { network_id, .. } => {
+                    let Some(place) = world.networks.iter().find(|it| it.id == network_id) else { continue };
+                    self.live.refuses(&place.host_id, place.subnet);
+                    ProjectWrite::Leave(network_id)
+                }
+                Change::Item { service_id, outcome } => match deployment {
+                    Some(id) => ProjectWrite::Item(id, service_id, outcome),
+                    None => continue,
+                },
+                Change::Deployment { state, reason } => match deployment {
+                    Some(id) => ProjectWrite::Deployment(id, state, reason),
+                    None => continue,
+                },
+            };
+            given.writes.push(write);
+        }
+        Ok(given.writes)
+    }
+
+    /// Volumes of a release get a place where its first replica runs. One that lies there already, and that nobody knew, is
+    /// taken over with its identifier.
+    fn volumes(
+        &self,
+        world: &ProjectWorld,
+        release: &Release,
+        view: &HostView,
+        given: &mut Given,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        let host = &view.host.id;
+        for spec in &release.spec.shared.volumes {
+            let is_it = |it: &VolumePlace| it.spec.name == spec.name && it.host_id == *host && !it.doomed;
+            if given.volumes.iter().any(is_it) {
+                continue;
+            }
+            let mut place = volume_place(world, host.clone(), spec.clone(), now)?;
+            if let Left::There(_, it) = left(world, &spec.name, std::slice::from_ref(view)) {
+                tracing::warn!(%host, "{} takes over the volume {}", world.project.name, it.name);
+                (place.id, place.spec.engine_name) = (it.volume_id.clone(), None);
+            }
+            given.volumes.push(place.clone());
+            given.writes.push(ProjectWrite::Volume(place));
+        }
+        let Some(service) = world.services.iter().find(|it| it.id == release.service_id) else {
+            return Ok(());
+        };
+        for (volume, path) in release.spec.claims() {
+            if let Some(place) = given
+                .volumes
+                .iter_mut()
+                .find(|it| it.spec.name == volume && it.host_id == *host && !it.doomed)
+                && place.spec.claims.insert((service.name.clone(), path.to_owned()))
+            {
+                given.writes.push(ProjectWrite::Volume(place.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    /// An address on each network of a release; `None` when there is none left.
+    async fn addresses(
+        &self,
+        world: &ProjectWorld,
+        release: &Release,
+        view: &HostView,
+        previous: &[Address],
+        given: &mut Given,
+    ) -> Result<Option<Vec<Address>>, StoreError> {
+        let mut addresses = Vec::new();
+        let is_shared = |spec: &NetworkSpec| {
+            let own = known_place(world, &view.host.id, &spec.name).map(|it| it.subnet);
+            let name = spec.global_name(&world.project.name);
+            view.blocks.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
+        };
+        let neighbours = match release.spec.shared.networks.iter().any(is_shared) {
+            true => self.store.projects_on(view.host.id.clone()).await?,
+            false => Vec::new(),
+        };
+        for spec in &release.spec.shared.networks {
+            let Some(place) = Self::network(world, spec, view, &neighbours, given)? else { return Ok(None) };
+            let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
+            let kept = previous.iter().find(|it| it.network_id == place.id).map(|it| it.ip);
+            if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(kept) {
+                addresses.push(Address { network_id: place.id, ip });
+                continue;
+            }
+            let now = given.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
+            let mut used: BTreeSet<Ipv4Addr> = now.iter().copied().collect();
+            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, view)));
+            used.insert(place.gateway());
+            let after = match now.last() {
+                Some(ip) => Some(*ip),
+                None => self.store.last_address(place.id.clone()).await?,
+            };
+            let Some(ip) = free_ip(place.subnet, &used, after) else { return Ok(None) };
+            given.addresses.entry(place.id.clone()).or_default().push(ip);
+            addresses.push(Address { network_id: place.id, ip });
+        }
+        Ok(Some(addresses))
+    }
+
+    /// The place of a network on a host: the one that is there, whatever is said of it now, if nothing else has its addresses.
+    fn network(
+        world: &ProjectWorld,
+        spec: &NetworkSpec,
+        view: &HostView,
+        neighbours: &[ProjectWorld],
+        given: &mut Given,
+    ) -> Result<Option<NetworkPlace>, StoreError> {
+        let host = &view.host.id;
+        if let Some(place) = given.networks.iter().find(|it| it.spec.name == spec.name && it.host_id == *host)
+        {
+            return Ok(Some(place.clone()));
+        }
+        if let Some(place) = known_place(world, host, &spec.name) {
+            let Some(why) = lost(world, view, place) else { return Ok(Some(place.clone())) };
+            let name = &spec.name;
+            tracing::warn!(%host, "the network {name} of {} gets other addresses: {why}", world.project.name);
+            given.writes.push(ProjectWrite::Leave(place.id.clone()));
+        }
+        let mut blocks = view.blocks.clone();
+        blocks.ours.extend(given.networks.iter().filter(|it| it.host_id == *host).map(|it| it.subnet));
+        blocks.near.extend(world.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
+        let shared = view.blocks.shared.get(&spec.global_name(&world.project.name)).copied();
+        let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };
+        let mut spec = spec.clone();
+        let mut others =
+            neighbours.iter().flat_map(|it| it.networks.iter().map(|place| (&it.project.name, place)));
+        if let Some((owner, other)) = others.find(|(_, it)| it.host_id == *host && Some(it.subnet) == shared)
+        {
+            spec.joined = Some(JoinedNetwork {
+                id: other.engine_id().clone(),
+                name: scheduler::desired::network_name(owner, other),
+            });
+            (spec.gateway, spec.mtu) = (other.spec.gateway, other.spec.mtu);
+        }
+        let place = NetworkPlace {
+            id: NetworkId::generate(unsigned(server_base::clock::now()), random()?),
+            project_id: world.project.id.clone(),
+            host_id: host.clone(),
+            spec,
+            subnet,
+        };
+        given.networks.push(place.clone());
+        given.writes.push(ProjectWrite::Network(place.clone()));
+        Ok(Some(place))
+    }
+}
+
+fn volume_place(
+    world: &ProjectWorld,
+    host_id: host_proto::id::HostId,
+    spec: model::service::VolumeSpec,
+    now: UnixMillis,
+) -> Result<VolumePlace, StoreError> {
+    let id = VolumeId::generate(unsigned(now), random()?);
+    Ok(VolumePlace {
+        id,
+        project_id: world.project.id.clone(),
+        host_id,
+        spec,
+        doomed: false,
+        created_at: now,
+    })
+}
+
+/// The addresses on a host that replicas of a project have, and the fixed ones that its releases ask for.
+fn taken_addresses<'a>(world: &'a ProjectWorld, view: &'a HostView) -> impl Iterator<Item = Ipv4Addr> {
+    let here = world.replicas.iter().filter(|it| it.host_id == view.host.id).flat_map(|it| &it.addresses);
+    let fixed =
+        world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
+    here.map(|it| it.ip).chain(fixed)
+}
+
+/// Random bytes, for identifiers and secrets that are stored.
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], StoreError> {
+    server_base::random::bytes().map_err(|source| StoreError::File {
+        action: "get random bytes from",
+        path: "/dev/urandom".into(),
+        source,
+    })
+}
+
+pub(crate) fn unsigned(now: UnixMillis) -> u64 {
+    u64::try_from(now.0).unwrap_or(0)
+}

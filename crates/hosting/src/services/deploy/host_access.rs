@@ -1,0 +1,53 @@
+//! The operator's half of host access: `--allow-host-access` and its audit entry. Placement checks the host's half.
+
+use std::collections::BTreeMap;
+
+use compose::Project;
+use model::service::{HostAccess, ServiceSpec};
+use serde_json::json;
+use store::AuditEntry;
+
+use super::{Change, Outline};
+
+/// Grants host access to the services that need it. If that is not `allowed`, returns one refusal that lists them all.
+pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
+    let mut refused = Vec::new();
+    for service in &mut project.services {
+        let needs = service.spec.needed_host_access();
+        service.spec.host_access = allowed && !describe(&service.spec).is_empty();
+        let opted_in = |need: &HostAccess| service.allow_host_paths && matches!(need, HostAccess::Path(_));
+        if !allowed && !needs.iter().all(opted_in) {
+            refused.push(format!(
+                "  {} ({}:{}): {}",
+                service.name,
+                service.file,
+                service.line,
+                describe(&service.spec)
+            ));
+        }
+    }
+    let fix = "To allow it, run once on each host:\n  sudo muster agent host-access allow\n\
+               Then deploy with:\n  muster deploy --allow-host-access";
+    (!refused.is_empty()).then(|| format!("these services need host access:\n{}\n{fix}", refused.join("\n")))
+}
+
+/// What a service needs host access for.
+pub(super) fn describe(spec: &ServiceSpec) -> String {
+    // Only the host knows whether an existing volume is one of its paths.
+    let existing = spec
+        .shared
+        .volumes
+        .iter()
+        .filter_map(|it| it.engine_name.as_ref())
+        .map(|(_, name)| format!("volume {name} if it is a host path"));
+    spec.needed_host_access().iter().map(ToString::to_string).chain(existing).collect::<Vec<_>>().join(", ")
+}
+
+/// The audit entry of a deployment, with the host access of each service that it changes.
+pub(super) fn audited(entry: &AuditEntry, outline: &Outline) -> AuditEntry {
+    let changed = outline.planned.iter().filter(|it| it.change != Change::Unchanged);
+    let specs = changed.filter_map(|it| Some((&it.service.name, &it.release.as_ref()?.spec)));
+    let granted: BTreeMap<_, _> =
+        specs.filter(|(_, spec)| spec.host_access).map(|(name, spec)| (name, describe(spec))).collect();
+    entry.with(None, (!granted.is_empty()).then(|| json!({ "host_access": granted })))
+}

@@ -1,0 +1,75 @@
+//! Routes for projects, deployments, services, their files and their logs.
+
+mod project_files;
+mod projects;
+pub(crate) mod service_json;
+mod service_logs;
+mod services;
+
+use api::configs::ConfigProblem;
+use server_base::http::problem::ApiError;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::deploy::DeployError;
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(projects::list))
+        .routes(routes!(projects::show, projects::remove))
+        .routes(routes!(projects::plan))
+        .routes(routes!(projects::deploy))
+        .routes(routes!(projects::deployments))
+        .routes(routes!(projects::show_deployment))
+        .routes(routes!(projects::abort))
+        .routes(routes!(services::list))
+        .routes(routes!(services::show, services::remove))
+        .routes(routes!(services::releases))
+        .routes(routes!(services::roll_back))
+        .routes(routes!(services::scale))
+        .routes(routes!(service_logs::show))
+        .routes(routes!(project_files::list))
+        .routes(routes!(project_files::set, project_files::remove))
+        .routes(routes!(project_files::registries, project_files::set_registry))
+        .routes(routes!(project_files::remove_registry))
+}
+
+impl From<DeployError> for ApiError {
+    fn from(error: DeployError) -> Self {
+        match error {
+            DeployError::Files(problems) => {
+                let detail = format!("the Compose files cannot be deployed: {}", said(&problems));
+                Self::unprocessable(Some("files".to_owned()), detail)
+                    .with_problems(problems.into_iter().map(problem).collect())
+            }
+            DeployError::Input(detail) => Self::unprocessable(None, detail),
+            DeployError::Refused(reasons) => Self::conflict(reasons.join("; ")),
+            DeployError::Unknown(detail) => Self::not_found(detail),
+            DeployError::Store(error) => error.into(),
+            DeployError::File(error) => Self::internal(&error),
+        }
+    }
+}
+
+/// The first error of a list, and how many more there are.
+fn said(problems: &[compose::Problem]) -> String {
+    let errors: Vec<&compose::Problem> =
+        problems.iter().filter(|it| it.severity == model::document::Severity::Error).collect();
+    match errors.as_slice() {
+        [] => "they have problems".to_owned(),
+        [first] => first.to_string(),
+        [first, rest @ ..] => format!("{first} (and {} more)", rest.len()),
+    }
+}
+
+fn problem(problem: compose::Problem) -> ConfigProblem {
+    let path = if problem.path.is_empty() { String::new() } else { format!("{}: ", problem.path) };
+    ConfigProblem {
+        file: problem.file,
+        line: problem.line,
+        column: problem.column,
+        severity: problem.severity.to_string(),
+        message: format!("{path}{}", problem.text),
+    }
+}

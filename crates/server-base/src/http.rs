@@ -1,0 +1,14 @@
+//! HTTP plumbing for the API: request context, extractors, problem details, middleware and the listener.
+
+pub mod caller;
+pub mod client_address;
+pub mod context;
+pub mod headers;
+pub mod idempotency;
+pub mod openapi;
+pub mod preconditions;
+pub mod problem;
+pub mod request;
+pub mod serve;
+pub mod streams;
+pub mod version;

@@ -1,0 +1,107 @@
+//! What the handlers work with: made once when the server begins to serve.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Instant;
+
+use store::Store;
+use tokio::sync::watch;
+
+use super::client_address::TrustedProxies;
+use super::streams::Streams;
+use crate::auth::{LoginThrottle, Passwords};
+use crate::ca::CertificateSource;
+use crate::events::Hub;
+use crate::secrets::Sealer;
+use crate::tasks::stopped;
+
+/// Shared by all handlers; clones are cheap.
+#[derive(Debug, Clone)]
+pub struct Context(Arc<Inner>);
+
+/// What a context holds.
+#[derive(Debug)]
+pub struct Inner {
+    /// The database.
+    pub store: Store,
+    /// Encrypts secrets at rest.
+    pub sealer: Sealer,
+    /// Change notifications for consoles.
+    pub hub: Arc<Hub>,
+    /// Password hashing.
+    pub passwords: Passwords,
+    /// Rate limit for failed logins and joins.
+    pub throttle: LoginThrottle,
+    /// Failed logins since the server started.
+    pub logins_failed: AtomicU64,
+    /// Proxies whose forwarded headers are trusted.
+    pub proxies: TrustedProxies,
+    /// Open event and log streams.
+    pub streams: Arc<Streams>,
+    /// The server certificate; `None` without TLS.
+    pub certificates: Option<Arc<CertificateSource>>,
+    /// When the server started.
+    pub started: Instant,
+    /// Rises whenever someone may do less than before: streams then look at their caller again.
+    pub less_access: watch::Sender<u64>,
+    /// Turns true when the server stops: streams end then.
+    pub stopping: watch::Receiver<bool>,
+    /// Version and public addresses.
+    pub about: About,
+}
+
+/// What the server says of itself.
+#[derive(Debug, Clone)]
+pub struct About {
+    /// The version of this binary.
+    pub version: String,
+    /// When the data was restored from a back-up, RFC 3339.
+    pub restored_at: Option<String>,
+    /// SHA-256 of the built-in CA's public key.
+    pub ca_fingerprint: Option<String>,
+    /// The certificate of our own authority.
+    pub authority_pem: Option<String>,
+    /// The URL that agents connect to.
+    pub opamp_endpoint: String,
+    /// The URL of the console and API.
+    pub public_url: String,
+    /// Whether the console is reached over TLS: cookies are then `Secure`.
+    pub secure: bool,
+}
+
+impl Context {
+    /// Runs a background task until the server stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut stopping = self.stopping.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = task => {}
+                () = stopped(&mut stopping) => {}
+            }
+        });
+    }
+
+    /// Shares `inner` between handlers.
+    pub fn new(inner: Inner) -> Self {
+        Self(Arc::new(inner))
+    }
+
+    /// Tells streams that someone may do less than before.
+    pub fn access_was_taken(&self) {
+        self.less_access.send_modify(|count| *count += 1);
+    }
+}
+
+impl std::ops::Deref for Context {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
+}
+
+impl AsRef<Self> for Context {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}

@@ -1,0 +1,1 @@
+-- Agent certificates, approvals, commands and components.

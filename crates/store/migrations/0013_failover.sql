@@ -1,0 +1,1 @@
+-- Offline hosts, maintenance and usage history.
