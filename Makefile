@@ -12,8 +12,9 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 # Seconds that `make fuzz` spends on each target.
 FUZZ_SECONDS ?= 20
+LINTS := fmt ruff mypy shell go clippy deny tidy
 
-.PHONY: help run test bench lint console pictures interop lab fmt fuzz clean
+.PHONY: help run check test test-full bench lint console pictures interop lab fmt fuzz clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -24,13 +25,21 @@ run: ## install what is missing, build, and start a server with a demo agent on 
 	@cargo build --profile quick --package muster
 	@exec $(TARGET)/quick/muster dev $(ARGS)
 
+check: ## lints and unit tests: run this after each change
+	@tools/bootstrap lint
+	@$(MAKE) --no-print-directory console/dist/index.html
+	@tools/test $(LINTS) lib
+
 test: ## everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-lint: ## formatting, clippy, Ruff, licences and sources of dependencies, the repository's own rules
+test-full: ## make test, plus the second Docker engine, long fault runs and the released binary
+	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
+
+lint: ## formatting, linters, licences and sources of dependencies, the repository's own rules
 	@tools/bootstrap lint
-	@tools/test fmt ruff clippy deny tidy
+	@tools/test $(LINTS)
 
 console: ## types, unit tests and build of the console
 	@tools/bootstrap run
@@ -50,7 +59,7 @@ interop: ## the tests with other makers' agents and servers (ARGS="word" runs on
 lab: ## the tests on several hosts with their own Docker engines, as root (ARGS="word" as above)
 	@tools/bootstrap lab
 	@$(MAKE) --no-print-directory console/dist/index.html
-	@tests/lab/build
+	@$(if $(MUSTER_TEST_FULL),tests/lab/build)
 	@cargo build --workspace --bin muster --test engine
 	@MUSTER_BIN=$(TARGET)/debug/muster tests/lab/run $(ARGS)
 

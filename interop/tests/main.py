@@ -8,6 +8,7 @@ processes, and the machine of CI has two cores. A function with `variants` is ru
 import argparse
 import concurrent.futures
 import importlib
+import os
 import pathlib
 import signal
 import sys
@@ -23,6 +24,7 @@ def options():
     parser.add_argument("--from", dest="folder", type=pathlib.Path, default=HERE)
     parser.add_argument("--workers", type=int, default=6)
     parser.add_argument("--list", action="store_true")
+    parser.add_argument("--without", action="append", default=[], metavar="WORD")
     parser.add_argument("words", nargs="*")
     return parser.parse_args()
 
@@ -32,6 +34,8 @@ def able(module):
     reason = getattr(module, "unready", lambda: None)()
     if reason:
         print(f"left out {module.__name__}: {reason}", file=sys.stderr)
+        if os.environ.get("CI"):
+            sys.exit("a skipped test is a failure in CI")
     return not reason
 
 
@@ -40,6 +44,7 @@ def load(folder):
         sys.path.insert(0, str(folder))
     modules = [module for path in sorted(folder.glob("test_*.py")) if able(module := importlib.import_module(path.stem))]
     found = [f for module in modules for name, f in vars(module).items() if name.startswith("test_")]
+    found = [f for f in found if world.FULL or not getattr(f, "full_only", False)]
     tests = [variant for f in found for variant in getattr(f, "variants", [f])]
     return sorted(tests, key=lambda f: not getattr(f, "long", False))
 
@@ -65,11 +70,12 @@ def main():
     asked = options()
     cases, words = load(asked.folder), asked.words
     chosen = [f for f in cases if not words or any(word in f.__name__ for word in words)]
+    chosen = [f for f in chosen if not any(word in f.__name__ for word in asked.without)]
     if asked.list:
         print("\n".join(f.__name__ for f in chosen))
         return 0
     if not chosen:
-        print(f"no test holds {' or '.join(words)} in its name", file=sys.stderr)
+        print(f"no test holds {' or '.join(words)} in its name (full-only tests need MUSTER_TEST_FULL=1)", file=sys.stderr)
         return 64
     for number in (signal.SIGTERM, signal.SIGINT):  # let each test end its own children
         signal.signal(number, lambda *_: world.stopping.set())

@@ -18,6 +18,12 @@ def binary():
     return pathlib.Path(os.environ.get("MUSTER_BIN", target / "debug" / "muster"))
 
 
+def released_binary():
+    """The binary of the last release, which `make test-full` builds."""
+    check(os.environ.get("MUSTER_RELEASED_BIN"), "MUSTER_RELEASED_BIN is not set; tools/build-released builds the binary")
+    return pathlib.Path(os.environ["MUSTER_RELEASED_BIN"])
+
+
 class Muster:
     """A running `muster server` with a data directory of its own."""
 

@@ -19,6 +19,7 @@ INTEROP = HERE.parent
 ROOT = INTEROP.parent
 CACHE = INTEROP / ".cache"
 BIN = CACHE / "bin"
+FULL = bool(os.environ.get("MUSTER_TEST_FULL"))  # set by `make test-full`
 
 stopping = threading.Event()  # set when the run is being ended early: every wait gives up
 
@@ -26,6 +27,12 @@ stopping = threading.Event()  # set when the run is being ended early: every wai
 def starts_first(function):
     """Marks a test that takes long, so that the others run beside it and not before it."""
     function.long = True
+    return function
+
+
+def full_only(function):
+    """Marks a test that only `make test-full` runs: a repeat, a long fault run or one that waits for a real timer."""
+    function.full_only = True
     return function
 
 

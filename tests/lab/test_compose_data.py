@@ -2,7 +2,7 @@
 
 import debian_images
 import images
-from grounds import OneHost, on_each_engine
+from grounds import ENGINES, OneHost, on_each_engine
 from private_registry import PrivateRegistry
 from world import check, equal, wait_for
 
@@ -54,7 +54,7 @@ def serves(ground, path, text):
 
 
 def test_compose_stack_with_nginx_a_migration_and_postgresql_updates_and_rolls_back_with_its_data(world):
-    ground = OneHost(world, "28")
+    ground = OneHost(world, ENGINES[-1])
     plane = ground.plane
     debian_images.unpack_postgresql()
     ground.lab.load(debian_images.archive())

@@ -2,7 +2,7 @@
 
 import json
 
-from grounds import OneHost, on_each_engine
+from grounds import ENGINES, OneHost, on_each_engine
 from muster import binary
 from plane import join
 from world import check, equal, wait_for
@@ -127,7 +127,7 @@ def test_compose_options_reach_the_engine_and_host_access_needs_both_permissions
 
 
 def test_compose_projects_share_external_networks_and_volumes_and_services_share_a_namespace(world):
-    ground = OneHost(world, "28", hosts=2)
+    ground = OneHost(world, ENGINES[-1], hosts=2)
     plane = ground.plane
 
     def edge(version):

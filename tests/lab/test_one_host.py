@@ -14,7 +14,7 @@ import plane as planes
 import projects
 import resolver as resolvers
 import wire
-from grounds import OneHost, lab, on_each_engine
+from grounds import ENGINES, OneHost, lab, on_each_engine
 from machines import Broken
 from muster import binary
 from world import check, equal, stays, wait_for
@@ -179,7 +179,7 @@ def test_req_3_logs_stream_as_they_are_made(world):
 
 
 def test_a_host_that_leaves_with_its_containers_leaves_only_its_volumes(world):
-    ground = OneHost(world, "28")
+    ground = OneHost(world, ENGINES[-1])
     ground.shop()
     host = ground.host
     said = host.run("muster", "agent", "leave", "--yes", "--remove-containers")[1]
@@ -210,7 +210,7 @@ def test_r43_a_project_is_removed_and_its_volumes_only_when_that_is_said(world, 
 
 
 def test_a_newcomer_sees_the_machine_itself_as_a_host(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     ground.load()
     host = ground.host(1)
     host.run("install", binary(), "/usr/local/bin/muster")
@@ -246,7 +246,7 @@ def test_a_newcomer_sees_the_machine_itself_as_a_host(world):
 
 
 def test_the_agent_runs_where_there_is_nothing_but_itself(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     host, plane = ground.host(1), planes.Plane(world, ground)
     token = re.search(r"mst_join_[0-9a-f]+", plane.join_command("bare"))[0]
     # Beside the program there is what says which machine this is, the engine, and what the kernel offers: no libc, no shell, no file.
@@ -265,7 +265,7 @@ def test_the_agent_runs_where_there_is_nothing_but_itself(world):
 
 
 def test_a_machine_without_systemd_and_with_folders_of_its_own_runs_by_the_commands_that_joining_prints(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     host, plane = ground.host(1), planes.Plane(world, ground)
     places = "--identity '/var/my host/agent.json' --data-dir /var/data --run-dir /run/own"
     # systemd runs there; the command is pasted where it is not to be seen.

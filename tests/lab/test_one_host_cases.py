@@ -5,10 +5,10 @@ import re
 
 import plane as planes
 import projects
-from grounds import OneHost
+from grounds import ENGINES, OneHost
 from plane import AGENT, join
 from test_one_host import NEEDS
-from world import check, equal, stays, wait_for
+from world import check, equal, full_only, stays, wait_for
 
 WEB, PAGE = projects.WEB_PORT, projects.ADMIN_PORT
 # A neighbour of the page that can ask for its name.
@@ -29,6 +29,7 @@ def address(ground, project, service):
     return next(iter(ground.one(project, service)["NetworkSettings"]["Networks"].values()))["IPAddress"]
 
 
+@full_only
 def test_h1_h21_h47_a_link_that_died_without_a_word_is_noticed_on_both_sides_and_made_anew(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -79,6 +80,7 @@ def test_state_8_a_copy_that_somebody_made_of_a_container_of_ours_is_somebody_el
     ground.foreign.untouched()
 
 
+@full_only
 def test_h7_h10_the_name_of_what_was_replaced_leads_to_what_replaced_it(world):
     ground = OneHost(world)
 
@@ -103,6 +105,7 @@ def test_h7_h10_the_name_of_what_was_replaced_leads_to_what_replaced_it(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_h32_h33_a_followed_log_goes_on_over_rotation_and_truncation(world):
     ground = OneHost(world)
     text = """\
@@ -149,6 +152,7 @@ def test_h42_a_machine_that_was_set_up_anew_joins_under_its_old_name(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_h59_an_engine_is_replaced_in_place_by_a_much_newer_one(world):
     ground = OneHost(world, "20")
     ground.shop()
@@ -168,8 +172,9 @@ def test_h59_an_engine_is_replaced_in_place_by_a_much_newer_one(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_h60_a_host_that_is_rebooted_ten_times_serves_after_each(world):
-    ground = OneHost(world, "28")
+    ground = OneHost(world, ENGINES[-1])
     ground.shop()
     ids = set(ground.starts("shop"))
     for boot in range(10):
@@ -183,6 +188,7 @@ def test_h60_a_host_that_is_rebooted_ten_times_serves_after_each(world):
     ground.foreign.untouched(restarted=True)
 
 
+@full_only
 def test_h63_an_app_that_refuses_at_first_gets_healthy_in_every_deployment(world):
     ground = OneHost(world)
     late = """\

@@ -10,7 +10,7 @@ from grounds import OneHost, on_each_engine
 from plane import AGENT, join
 from slow_registry import SlowRegistry
 from test_one_host import NEEDS
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 PORT = projects.ADMIN_PORT
 # The least time that a new container has to get well, so that a test of one that never does is short.
@@ -76,6 +76,7 @@ def test_state_10_a_missing_image_is_refused_and_the_old_release_serves(world, e
 
 
 @on_each_engine
+@full_only
 def test_state_10_a_missing_image_stops_nothing_of_a_service_with_a_volume_either(world, engine):
     ground = OneHost(world, engine)
     ground.plane.deployed("page", projects.kept(project="page"))
@@ -121,6 +122,7 @@ def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):
     refused(ground, poller, projects.page("v2", port=8090, extra=SOON), "8090")
 
 
+@full_only
 def test_state_10_a_port_that_is_taken_is_refused_also_when_no_container_changes(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -163,6 +165,7 @@ def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it
     ground.foreign.untouched()
 
 
+@full_only
 def test_a_registry_that_sends_next_to_nothing_holds_up_no_other_project(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -184,6 +187,7 @@ def test_a_registry_that_sends_next_to_nothing_holds_up_no_other_project(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_a_removed_project_leaves_its_addresses_to_the_next(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -240,6 +244,7 @@ def test_a_compose_file_that_makes_no_sense_changes_nothing_and_names_its_line(w
     refused(ground, poller, projects.page("v2", extra="    netwroks: [front]\n"), "netwroks")
 
 
+@full_only
 def test_h58_five_deploys_of_three_replicas_leave_three_containers(world):
     ground = OneHost(world)
     for version in ("v1", "v2", "v1", "v2", "v1"):
@@ -273,6 +278,7 @@ secrets:
     ground.foreign.untouched()
 
 
+@full_only
 def test_nobody_is_led_to_a_replica_that_leaves_also_when_its_host_was_away(world):
     """Who is told to stop serves no page any more for as long as its grace lasts."""
     ground = OneHost(world)
@@ -304,6 +310,7 @@ services:
 
 
 @on_each_engine
+@full_only
 def test_r33_what_is_given_up_while_it_is_made_goes_and_hinders_nothing_that_goes_later(world, engine):
     """Containers that are being made when another release is deployed are known to nobody but their host."""
     ground = OneHost(world, engine)

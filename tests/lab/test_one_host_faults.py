@@ -10,7 +10,7 @@ import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT, join
 from test_one_host import NEEDS
-from world import check, equal, stays, wait_for
+from world import check, equal, full_only, stays, wait_for
 
 WEB, PAGE = projects.WEB_PORT, projects.ADMIN_PORT
 CACHE = "/var/lib/5050/state.cache"
@@ -96,6 +96,7 @@ def test_state_5_killed_agents_engines_and_servers_stop_nothing(world, engine):
     ground.foreign.untouched()
 
 
+@full_only
 def test_an_update_goes_on_through_killed_agents_and_servers(world):
     ground = running(world)
     seed = random.randrange(10**6)
@@ -119,6 +120,7 @@ def test_an_update_goes_on_through_killed_agents_and_servers(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_r29_an_engine_that_is_gone_for_20_seconds_is_no_reason_to_start_anything(world):
     ground = running(world)
     started = {**ground.starts("shop"), **ground.starts("page")}
@@ -147,6 +149,7 @@ def test_h37_r48_flushed_rules_are_back_within_35_seconds(world, engine):
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_3_a_full_disk_stops_nothing_and_is_got_over(world):
     ground = running(world)
     poller = ground.poll(WEB)
@@ -170,6 +173,7 @@ def foreign_cache(ground, other):
     return wait_for("its cache", lambda: other.path(CACHE).exists() and other.path(CACHE).read_bytes(), 30)
 
 
+@full_only
 def test_state_12_a_damaged_or_foreign_cache_is_set_aside_and_never_applied(world):
     ground = running(world, hosts=2)
     host = ground.host
@@ -200,6 +204,7 @@ def test_state_12_a_damaged_or_foreign_cache_is_set_aside_and_never_applied(worl
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_7_state_13_a_restored_control_plane_removes_nothing(world):
     ground = OneHost(world)
     ground.shop()
@@ -274,6 +279,7 @@ def test_a_machine_that_joins_as_another_host_says_that_its_volumes_are_not_thos
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps_its_volume(world):
     ground = OneHost(world)
     plane = ground.plane
@@ -351,6 +357,7 @@ def test_r28_without_the_control_plane_what_stopped_is_started_again(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_9_what_the_engine_tells_is_acted_on_at_once_and_what_nobody_tells_within_30_seconds(world):
     ground = running(world)
     for _ in range(3):  # each could come to light by a look that was due anyway

@@ -8,7 +8,7 @@ import plane as planes
 from grounds import OneHost, on_each_engine
 from test_one_host import NEEDS
 from wire import NET
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 WORLD = f"{NET}.254"
 # Takes lines from whoever connects and says how many have come.
@@ -98,6 +98,7 @@ def test_r34_a_network_that_becomes_internal_is_closed_under_what_runs_and_opens
 
 
 @on_each_engine
+@full_only
 def test_r68_what_goes_back_stands_in_the_network_of_the_others_which_is_internal_as_before(world, engine):
     ground = Ground(world, engine)
     ground.plane.deployed("x", two("internal: true"))
