@@ -52,7 +52,7 @@ async function hostStory(page, server) {
   await page.getByLabel(`Type ${name} to confirm`).fill(name);
   await page.getByRole('button', { name: `Remove ${name}` }).click();
   await page.getByRole('heading', { name: 'No hosts yet' }).waitFor();
-  assert.match(await cli(server, ['hosts', 'list']), /There is no host\./);
+  assert.match(await cli(server, ['hosts', 'list']), /No hosts yet\./);
 }
 
 async function takenBack(page, server) {

@@ -7,7 +7,7 @@ import { look, write } from './steps.mjs';
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** The demo agent has no such exporter, and says so as a Collector does. */
 const BROKEN = GOOD.replaceAll('debug', 'carrier_pigeon');
-const REASON = /exporters: there is no type "carrier_pigeon" for "carrier_pigeon"/;
+const REASON = /exporters: unknown type "carrier_pigeon" for "carrier_pigeon"/;
 const DEMO = 'service.name=demo-agent';
 
 /** Signs in at the address and with the login that `muster dev` printed. */

@@ -77,7 +77,7 @@ export const hostCases = [
     await page.getByRole('heading', { name: '2 of 3 hosts are online; 2 need attention.' }).waitFor();
     assert.match(await rowOf(page, 'eu-2').textContent(), /online.*cordoned.*port 8080\/tcp is taken.*1 of 2.*93 %.*1\.1 GiB free/s);
     await rowOf(page, 'eu-2').evaluate((row) => (row.dataset.same = 'yes'));
-    await control(server, 'host-set', { host: 'eu-2', state: 'offline', problems: ['it is not connected: its containers run on as they were'] });
+    await control(server, 'host-set', { host: 'eu-2', state: 'offline', problems: ['not connected; its containers keep running unchanged'] });
     await rowOf(page, 'eu-2').getByText('offline').waitFor();
     assert.equal(await rowOf(page, 'eu-2').getAttribute('data-same'), 'yes');
     await page.getByRole('heading', { name: '1 of 3 hosts is online; 2 need attention.' }).waitFor();
@@ -158,7 +158,7 @@ export const hostCases = [
   ['what is wrong with a host is all in one place, and figures of one that is away say so', async (page, server) => {
     await signInTo(page, server, '/hosts/eu-2');
     const wrong = page.getByRole('status').filter({ hasText: 'Problems' });
-    for (const text of ['port 8080/tcp is taken', '3.9 GiB of', 'does not work', 'desired state not applied yet']) await wrong.getByText(text).waitFor();
+    for (const text of ['port 8080/tcp is taken', '3.9 GiB of', '1 replica is failing', 'desired state not applied yet']) await wrong.getByText(text).waitFor();
     await open(page, '/hosts');
     await rowOf(page, 'edge-7').getByTitle(/^Memory: .*, last known$/).waitFor();
     await page.setViewportSize({ width: 360, height: 740 });

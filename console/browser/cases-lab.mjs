@@ -33,7 +33,7 @@ async function becomesHost(page, { machine }) {
   await page.getByRole('status').getByRole('link', { name: machine.name }).click();
   await heading(page, machine.name);
   await page.getByText('no replicas scheduled').waitFor();
-  await page.getByText('no container engine answers there').waitFor({ state: 'hidden' });
+  await page.getByText('the container engine is not responding').waitFor({ state: 'hidden' });
   await look(page, 'the host');
 }
 

@@ -56,10 +56,10 @@ export const serviceCases = [
     await page.getByText('Enter a project name above, or set name: in the file.').waitFor();
     await page.getByLabel('Project').fill('blog');
     await page.getByText('the variable TAG is not set and becomes empty').first().waitFor();
-    await page.getByText('services.site.image: "" is no tag').first().waitFor();
+    await page.getByText('services.site.image: invalid tag ""').first().waitFor();
     await page.getByText('Set the variable TAG first.').waitFor();
     await page.getByLabel(/^TAG/).fill('1.29');
-    await page.getByText('the secret db is not set: muster secrets set blog/db sets it').waitFor();
+    await page.getByText('the secret db is not set; set it with muster secrets set blog/db').waitFor();
     await page.getByText('Set the secret db first.').waitFor();
     await page.getByText('No problems found.').waitFor();
     await page.getByLabel(/^The secret db of blog/).fill('hush');

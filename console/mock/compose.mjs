@@ -25,14 +25,14 @@ export function readCompose({ files, variables = {}, env_files: envFiles = {}, s
     for (const path of [one?.env_file ?? []].flat()) if (!(path in envFiles)) say('error', placeOf('env_file'), `services.${name}.env_file`, `the file ${JSON.stringify(path)} was not given`);
     const image = filled(String(one?.image ?? ''));
     const tag = /:([^/@]*)(?:@|$)/.exec(image)?.[1];
-    if (tag !== undefined && !/^\w[\w.-]{0,127}$/.test(tag)) say('error', text.indexOf(String(one.image)), `services.${name}.image`, `${JSON.stringify(tag)} is no tag: letters, digits, _ . - and at most 128 of them, the first no . or -`);
+    if (tag !== undefined && !/^\w[\w.-]{0,127}$/.test(tag)) say('error', text.indexOf(String(one.image)), `services.${name}.image`, `invalid tag ${JSON.stringify(tag)}; use up to 128 letters, digits and _ . -, not starting with . or -`);
     return { name, image, environment: filled(JSON.stringify(one?.environment ?? {})), replicas: one?.deploy?.replicas ?? one?.scale ?? 1, ports: [one?.ports ?? []].flat().map(String), host: one?.['x-muster']?.placement?.host ?? null };
   });
   const errors = found.filter((one) => one.severity === 'error');
   if (errors.length > 0) throw new Problem(422, 'cannot be deployed', `the Compose files cannot be deployed: ${errors[0].message}`, 'files', { problems: found });
   if (services.length === 0) throw new Problem(422, 'cannot be deployed', 'the Compose files name no service');
   for (const [name, { file }] of Object.entries(root.secrets ?? {})) {
-    if (file && !(file in secretFiles)) throw new Problem(422, 'cannot be deployed', `the file ${file} that the Compose files name was not sent along`);
+    if (file && !(file in secretFiles)) throw new Problem(422, 'cannot be deployed', `the file ${file} was not given, but the Compose files reference it`);
     if (file) services.forEach((one) => (one.secrets = [...(one.secrets ?? []), name]));
   }
   const external = Object.entries(root.secrets ?? {}).filter(([, one]) => one?.external).map(([name, one]) => one.name ?? name);

@@ -23,12 +23,12 @@ const PAST = [
   host(1, 'eu-1', { labels: { zone: 'a' }, allowed_paths: ['/srv/data'], replicas: 4, ready: 4 }),
   host(2, 'eu-2', {
     labels: { zone: 'b' }, mode: 'cordoned', since: ago(35), memory_available_bytes: 1.1 * GIB, cpu_used: 0.87, disk_free_bytes: 3.9 * GIB, replicas: 2, ready: 1, generation: 40, in_sync: false,
-    problems: ['shop/web-3: port 8080/tcp is taken there by nginx (pid 811)', 'only 3.9 GiB of /var/lib/docker are free', 'one of its replicas does not work'], clock_skew_ms: -410,
+    problems: ['shop/web-3: port 8080/tcp is taken there by nginx (pid 811)', 'only 3.9 GiB of /var/lib/docker are free', '1 replica is failing'], clock_skew_ms: -410,
   }),
   host(3, 'edge-7', {
     state: 'offline', since: ago(190), last_seen: ago(190), address: null, os: 'Ubuntu 24.04.3 LTS', kernel: '6.8.0-87-generic', arch: 'aarch64', cpus: 2, memory_bytes: 3.8 * GIB, memory_available_bytes: 2.2 * GIB,
     cpu_used: 0.05, disk_total_bytes: 29 * GIB, disk_free_bytes: 17 * GIB, engine: '28.5.2', replicas: 1, generation: 12, in_sync: false,
-    problems: ['it is not connected: its containers run on as they were'],
+    problems: ['not connected; its containers keep running unchanged'],
   }),
 ];
 
@@ -63,7 +63,7 @@ export class Hosts {
 
   change(name, change) {
     const one = this.find(name);
-    if (change.name !== undefined && !NAME.test(change.name)) throw new Problem(422, 'unprocessable', "a host's name has small letters, digits, - and . inside, and at most 63 characters", 'name');
+    if (change.name !== undefined && !NAME.test(change.name)) throw new Problem(422, 'unprocessable', "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between", 'name');
     Object.assign(one, change, { version: one.version + 1 });
     this.tell(one);
     return one;
@@ -78,8 +78,8 @@ export class Hosts {
   }
 
   addToken({ host_name: name = '', expires_in_seconds: seconds = 3600, for_host: inPlaceOf = null }, user) {
-    if (name && !NAME.test(name)) throw new Problem(422, 'unprocessable', "a host's name has small letters, digits, - and . inside, and at most 63 characters", 'host_name');
-    if ([...this.all.values()].some((one) => one.name === name)) throw new Problem(409, 'conflict', `there is a host ${name} already: choose another name, or replace that host`);
+    if (name && !NAME.test(name)) throw new Problem(422, 'unprocessable', "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between", 'host_name');
+    if ([...this.all.values()].some((one) => one.name === name)) throw new Problem(409, 'conflict', `host ${name} already exists; choose another name, or replace that host`);
     const at = Date.now();
     const made = { id: String(this.tokens.length + 1), state: 'waiting', host_name: name, for_host: inPlaceOf, created_by: user.name, created_at: new Date(at).toISOString(), expires_at: new Date(at + seconds * 1000).toISOString(), used_at: null, used_by: null };
     this.tokens.unshift(made);

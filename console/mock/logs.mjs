@@ -73,5 +73,5 @@ export function lastLines(mock, project, service, query) {
   const { replicas } = mock.services.service(project, service);
   const found = mock.logs.lines.filter((line) => line.project === project && line.service === service && line.text.includes(query.get('contains') ?? ''));
   const away = [...new Set(replicas.filter((one) => !one.host_online).map((one) => one.host))];
-  return { items: found.slice(-Number(query.get('limit') ?? 100)).map(plain), missing: away.map((host) => `${host} is not connected: its lines are missing`) };
+  return { items: found.slice(-Number(query.get('limit') ?? 100)).map(plain), missing: away.map((host) => `${host} is not connected; its logs are missing`) };
 }

@@ -126,7 +126,7 @@ function timeline(mock, agent) {
   const turn = (action, at, text = null) => (at ? [{ at, action: `agent.${action}`, object: objects[0], actor: null, text, before: null, after: null }] : []);
   return [
     ...changes, ...turn('first-seen', agent.first_seen), ...turn('enrolled', agent.enrolled_at, `with the enrolment token "${agent.credential.label}"`),
-    ...turn('connected', agent.connected_since, `by ${agent.transport} from ${agent.peer_address}`), ...turn('disconnected', agent.state === 'disconnected' ? agent.last_seen : null, 'heard for the last time'),
+    ...turn('connected', agent.connected_since, `by ${agent.transport} from ${agent.peer_address}`), ...turn('disconnected', agent.state === 'disconnected' ? agent.last_seen : null, 'last message received'),
     ...turn('health', agent.health?.status_time, agent.healthy ? 'healthy: StatusOK' : `unhealthy: ${agent.health_status}`),
   ].sort((one, other) => other.at.localeCompare(one.at));
 }

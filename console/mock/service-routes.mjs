@@ -62,7 +62,7 @@ export const serviceCalls = [
   }],
   ['GET', '/registries', 'viewer', ({ mock }) => reply(200, { items: mock.services.registries })],
   ['PUT', '/registries', 'admin', ({ mock, user, body }) => {
-    if (/[/\s]/.test(body.registry)) throw new Problem(422, 'unprocessable', 'registry is a host name with a port where it needs one, such as registry.example:5000', 'registry');
+    if (/[/\s]/.test(body.registry)) throw new Problem(422, 'unprocessable', 'registry must be a hostname with an optional port, such as registry.example:5000', 'registry');
     mock.services.registries = [...mock.services.registries.filter((one) => one.registry !== body.registry), { registry: body.registry, username: body.username, created_by: user.name, created_at: now() }];
     audited(mock, user, 'registry.set', `registry/${body.registry}`);
     return reply(204);

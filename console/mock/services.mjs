@@ -68,7 +68,7 @@ export class Services {
   plan(name, body) {
     const wish = readCompose(body);
     const project = this.projects.get(name) ?? { services: [], secrets: [] };
-    const refusals = wish.external.filter((it) => !project.secrets.some((one) => one.name === it)).map((it) => `the secret ${it} is not set: muster secrets set ${name}/${it} sets it`);
+    const refusals = wish.external.filter((it) => !project.secrets.some((one) => one.name === it)).map((it) => `the secret ${it} is not set; set it with muster secrets set ${name}/${it}`);
     if (refusals.length > 0) return { project: name, services: [], warnings: wish.warnings, refusals, text: [] };
     const services = wish.services.map((one) => planned(project.services.find((it) => it.name === one.name && it.wanted + it.replicas.length > 0), one, body.force));
     const gone = project.services.filter((one) => one.wanted > 0 && !wish.services.some((it) => it.name === one.name));
@@ -139,7 +139,7 @@ export class Services {
 
   abort(id, user) {
     const one = this.deployment(id);
-    if (one.state !== 'running') throw new Problem(409, 'conflict', `deployment ${id} is ${one.state}: only one that is running can be aborted`);
+    if (one.state !== 'running') throw new Problem(409, 'conflict', `deployment ${id} is ${one.state}; only a running deployment can be aborted`);
     this.#back(one, `aborted by ${user}`);
     return shown(one);
   }
@@ -208,9 +208,9 @@ function planned(known, one, force) {
   const base = { name: one.name, replicas_before: known?.wanted ?? 0, replicas_after: one.replicas, hosts };
   if (!known) return { ...base, change: 'new', changes: [], update: 'starts' };
   const changes = [
-    ...(known.image === one.image ? [] : [`image ${known.image} → ${one.image}`]), ...(known.environment === one.environment ? [] : ['environment: another']), ...(force ? ['deployed anew on request'] : []),
+    ...(known.image === one.image ? [] : [`image ${known.image} → ${one.image}`]), ...(known.environment === one.environment ? [] : ['environment: another']), ...(force ? ['forced redeploy'] : []),
   ];
-  if (changes.length > 0) return { ...base, change: 'changed', changes, update: 'one replica at a time, the new one first' };
-  if (known.wanted !== one.replicas) return { ...base, change: 'scaled', changes: [`replicas ${known.wanted} → ${one.replicas}`], update: 'its replicas stay' };
-  return { ...base, change: 'unchanged', changes, update: 'stays as it is' };
+  if (changes.length > 0) return { ...base, change: 'changed', changes, update: 'one replica at a time, start first' };
+  if (known.wanted !== one.replicas) return { ...base, change: 'scaled', changes: [`replicas ${known.wanted} → ${one.replicas}`], update: 'replicas are kept' };
+  return { ...base, change: 'unchanged', changes, update: 'left as is' };
 }

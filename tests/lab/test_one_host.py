@@ -183,13 +183,13 @@ def test_a_host_that_leaves_with_its_containers_leaves_only_its_volumes(world):
     ground.shop()
     host = ground.host
     said = host.run("muster", "agent", "leave", "--yes", "--remove-containers")[1]
-    check("no host any more" in said and "Volumes that are left" in said, f"it says what it did: {said}")
+    check("no longer a host" in said and "Remaining volumes" in said, f"it says what it did: {said}")
     equal(ground.ours("shop", running=False), [], "containers")
     equal([n["Name"] for n in host.engine.networks() if "muster.network" in (n["Labels"] or {})], [], "networks")
     check("table inet muster" not in host.run("nft", "list", "tables")[1], "no rules are left")
     check("/run/5050" not in host.run("cat", "/proc/mounts")[1], "no file system is left")
     code, said = host.run("muster", "agent", "status", check=False)
-    check(code != 0 and "no host yet" in said, f"it is none: {said}")
+    check(code != 0 and "has not joined yet" in said, f"it is none: {said}")
     ground.foreign.untouched()
 
 
@@ -200,10 +200,10 @@ def test_r43_a_project_is_removed_and_its_volumes_only_when_that_is_said(world, 
     ours = lambda: [v["Name"] for v in ground.host.engine.volumes() if "muster.volume" in (v["Labels"] or {})]
     equal(len(ours()), 1, "volumes of the shop")
     said = ground.plane.must("projects", "rm", "shop", "--yes")
-    check("its volumes stay: data" in said, f"it says what stays: {said}")
+    check("volumes kept: data" in said, f"it says what stays: {said}")
     equal((ground.ours("shop", running=False), len(ours())), ([], 1), "containers and volumes that are left")
     said = ground.plane.must("projects", "rm", "shop", "--volumes", "--yes")
-    check("is removed" in said, f"it says so: {said}")
+    check(" removed" in said, f"it says so: {said}")
     equal(ours(), [], "volumes of the shop")
     equal(ground.plane.table("projects", "list"), [], "projects")
     ground.foreign.untouched()

@@ -42,7 +42,7 @@ def test_h1_h21_h47_a_link_that_died_without_a_word_is_noticed_on_both_sides_and
     equal((web["state"], web["ready"], web["replicas"][0]["state"]), ("stranded", 0, "stranded"), f"web: {web}")
     check(name in web["waits_for"], f"it says which host is away: {web}")
     # Longer than either side waits for the other: what is there afterwards is a connection made anew.
-    wait_for("the agent to give the connection up", lambda: "nothing was heard of the server" in ground.host.log(AGENT), 30)
+    wait_for("the agent to give the connection up", lambda: "timed out waiting for the server" in ground.host.log(AGENT), 30)
     ground.lab.wire.heal(1)
     ground.plane.until_host(name, "online", 35)
     equal(ground.plane.services("page")["web"]["ready"], 1, "replicas that work")

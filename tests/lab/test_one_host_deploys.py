@@ -107,7 +107,7 @@ def test_a_service_with_a_volume_has_its_next_container_made_before_the_old_one_
 @on_each_engine
 def test_r68_a_release_that_never_gets_healthy_is_taken_back(world, engine):
     ground, poller = serving(world, engine)
-    refused(ground, poller, projects.page("sick", extra=SOON), "unhealthy", "not healthy", "not ready")
+    refused(ground, poller, projects.page("sick", extra=SOON), "unhealthy", "not become healthy", "not ready")
 
 
 def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
@@ -151,7 +151,7 @@ def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it
     code, said = ground.plane.deploy("page", projects.page("absent", port=f"127.0.0.1:{PORT}", extra=SOON))
     check(code != 0, f"the deploy ended with {code}: {said}")
     code, said = ground.plane.deploy("page", projects.page(port=f"192.0.2.77:{PORT}"))
-    check(code != 0 and f"port 192.0.2.77:{PORT}/tcp on {ground.host.name}: the host does not have this address" in said, f"the deploy ended with {code}: {said}")
+    check(code != 0 and f"port 192.0.2.77:{PORT}/tcp on {ground.host.name}: the address is not assigned to this host" in said, f"the deploy ended with {code}: {said}")
     equal((ground.page(PORT), here("127.0.0.1")), ("v1", "v1"), "the page from without and within")
     ground.plane.deployed("page", projects.page("v2", port=f"{ground.host.ip}:{PORT}"))
     wait_for("the page on one address", lambda: (ground.page(PORT), here("127.0.0.1")) == ("v2", ""), 20)
@@ -231,7 +231,7 @@ def test_networks_of_others_are_kept_off_whenever_they_were_made(world, engine):
     deploy.process.wait(90)
     equal(deploy.process.returncode, 0, f"how the deployment ended: {deploy.lines}")
     equal(block("three"), ["10.208.6.0/24"], "the block of the third project")
-    told = [line for line in ground.plane.child.lines if "gets other addresses" in line]
+    told = [line for line in ground.plane.child.lines if "assigning a new subnet" in line]
     check(any("10.208.5.0/24 overlaps with 10.208.5.0/24 of the engine's network meanwhile" in line for line in told), f"it is told what overlaps: {told}")
     for port in (8091, 8092, 8093):
         wait_for(f"the page on {port}", lambda: ground.page(port) == "v1", 20)

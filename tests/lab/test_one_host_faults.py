@@ -251,12 +251,12 @@ def test_state_7_a_project_that_a_restored_control_plane_does_not_know_gets_its_
     for host in ground.hosts:
         plane.must("hosts", "set", host.name, "--adopting=false", "--yes")
     wait_for("the end of what the server does not know", lambda: not ground.ours("kept", running=False, host=there), 60)
-    told = lambda: [text for text in plane.host(there.name)["problems"] if f"the volume {before[0]}, which this server does not know" in text]
+    told = lambda: [text for text in plane.host(there.name)["problems"] if f"the volume {before[0]}, unknown to this server" in text]
     wait_for("the host to say what is left", told, 30)
     diff = lambda: "".join(plane.tool("diff", "--file", plane.files("kept", projects.kept(port=NEW), None))[1:])
-    wait_for("the server to know that nobody writes to it", lambda: "taken over" in diff(), 30)
+    wait_for("the server to know that nobody writes to it", lambda: "adopts the existing volume" in diff(), 30)
     said = plane.deployed("kept", projects.kept(port=NEW))
-    check(f"is {before[0]} of {there.name}, which this server did not know: it is taken over" in said, f"what the plan said: {said}")
+    check(f"adopts the existing volume {before[0]} on {there.name} with its data" in said, f"what the plan said: {said}")
     equal((volumes(there), volumes(elsewhere)), (before, []), "volumes")
     equal(there.run("docker", "exec", container(), "cat", "/data/it")[1].strip(), "precious", "its data")
     wait_for("nothing to be left", lambda: not told(), 30)
@@ -273,7 +273,7 @@ def test_a_machine_that_joins_as_another_host_says_that_its_volumes_are_not_thos
     plane.must("hosts", "rm", ground.host.name, "--force", "--yes")
     ground.host.run("muster", "agent", "leave", "--yes")
     join(plane, ground.host)
-    told = lambda: [text for text in plane.host(ground.host.name)["problems"] if f"began empty beside {volume}" in text]
+    told = lambda: [text for text in plane.host(ground.host.name)["problems"] if f"the data may be in {volume}" in text]
     wait_for("the host to say what lies beside it", told, 60)
     equal(ground.host.run("docker", "exec", container["Id"], "cat", "/data/it")[1].strip(), "precious", "the data of before")
     ground.foreign.untouched()
@@ -299,7 +299,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     stays("all runs on, and nothing else", lambda: {**ground.starts("kept"), **ground.starts("new")} == started and found() == "v1", 10)
     told = lambda: [text for text in plane.host(ground.host.name)["problems"] if "volume `muster-kept-data-" in text and "--adopting=false" in text]
     wait_for("the host to say why the old release waits", told, 30)
-    check(any("3 containers are unknown here" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
+    check(any("3 unknown containers" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
     # The address block of what it does not know is not given to something else.
     plane.deployed("later", projects.page("v2", "later", LATER))
     equal(ground.page(LATER), "v2", "a project that is new to both")

@@ -6,9 +6,9 @@ import { host } from '../testing/hosts';
 import HostTable from './HostTable.svelte';
 
 test('a host tells its state, what is wrong, and its room', () => {
-  const problems = ['no container engine answers there', 'its clock is 9 s ahead', 'a third'];
+  const problems = ['the container engine is not responding', 'its clock is 9 s ahead', 'a third'];
   const { getByText, getByRole } = render(HostTable, { hosts: [host({ mode: 'cordoned', labels: { zone: 'a' }, problems })] });
-  for (const word of ['online', 'cordoned', 'zone=a', 'no container engine answers there', 'its clock is 9 s ahead', '2 of 2', '75 %', '4.0 GiB free']) getByText(word);
+  for (const word of ['online', 'cordoned', 'zone=a', 'the container engine is not responding', 'its clock is 9 s ahead', '2 of 2', '75 %', '4.0 GiB free']) getByText(word);
   expect(getByRole('link', { name: 'and 1 more' }).getAttribute('href')).toBe('/hosts/one');
 });
 

@@ -20,16 +20,16 @@ test('warnings with a place become problems at it, others stay sentences', () =>
 test('a refusal about the files is problems or a sentence; no answer is an error', () => {
   const problem = { file: 'compose.yaml', line: 1, column: 1, severity: 'error', message: 'no' };
   expect(outlookOfError(new ApiError(422, 'bad', 'x', 'files', null, { problems: [problem] })).problems).toEqual([problem]);
-  expect(outlookOfError(new ApiError(422, 'bad', 'there is no Compose file')).faults).toEqual(['there is no Compose file']);
+  expect(outlookOfError(new ApiError(422, 'bad', 'no Compose file provided')).faults).toEqual(['no Compose file provided']);
   expect(outlookOfError(new ApiError(0, 'no answer', 'gone')).error?.status).toBe(0);
 });
 
 test('what is missing is read from the words of the server', () => {
   const message = (text: string) => ({ file: '', line: 0, column: 0, severity: 'error' as const, message: text });
   const missing = missingIn({
-    plan: { ...plan, refusals: ['the secret db is not set: muster secrets set shop/db sets it'] }, error: null,
+    plan: { ...plan, refusals: ['the secret db is not set; set it with muster secrets set shop/db'] }, error: null,
     problems: [message('services.web.image: the variable TAG must be set: a version'), message('services.web.env_file: the file "./web.env" was not given')],
-    faults: ['the file ./key.txt that the Compose files name was not sent along', 'the secret k wants the variable KEY, which is not set'],
+    faults: ['the file ./key.txt was not given, but the Compose files reference it', 'the secret k requires the variable KEY, which is not set'],
   });
   expect(missing).toEqual({ variables: ['TAG', 'KEY'], files: ['./web.env', './key.txt'], secrets: ['db'] });
 });

@@ -45,7 +45,7 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
         match read(file, number, &mut budget) {
             Ok(document) => {
                 if let Some(place) = document.second {
-                    let message = "a second document begins here; agents read the first one only";
+                    let message = "a second YAML document starts here; agents read only the first";
                     found.push((place, Severity::Warning, message.to_owned()));
                 }
                 if let Some((place, message)) = no_map(file, number, document.root.as_deref()) {

@@ -150,7 +150,7 @@ impl<'a> Review<'a> {
 
     fn top_level(&mut self) {
         for entry in self.root.entries().iter().filter(|entry| !is_section(&entry.key)) {
-            self.warning(entry.place, format!("{} is no section of a Collector", name(&entry.key)));
+            self.warning(entry.place, format!("unknown Collector section {}", name(&entry.key)));
         }
     }
 
@@ -158,7 +158,7 @@ impl<'a> Review<'a> {
         let title = format!("the pipeline {}", name(&pipeline.key));
         let signal = pipeline.key.split('/').next().unwrap_or_default().trim();
         if !["traces", "metrics", "logs", "profiles"].contains(&signal) {
-            let message = format!("{title} has no known signal: traces, metrics, logs or profiles");
+            let message = format!("{title} has an unknown signal; use traces, metrics, logs or profiles");
             self.warning(pipeline.place, message);
         }
         for area in [Area::Receiver, Area::Processor, Area::Exporter] {
@@ -185,7 +185,7 @@ impl<'a> Review<'a> {
         let mut here = BTreeSet::new();
         for (id, place) in ids(list) {
             if !here.insert(id) {
-                self.warning(place, format!("{title} names {} twice", name(id)));
+                self.warning(place, format!("{title} lists {} twice", name(id)));
             }
             if !self.is_defined(area, id) {
                 // A warning: a supervisor may merge this with files of its own that define it.
@@ -242,7 +242,9 @@ impl<'a> Review<'a> {
                 (true, false) => Some(format!("no pipeline exports to the connector {}", name(id))),
             },
             Area::Extension if is_used("extensions") => None,
-            Area::Extension => Some(format!("service.extensions does not name the extension {}", name(id))),
+            Area::Extension => {
+                Some(format!("the extension {} is not listed in service.extensions", name(id)))
+            }
             area if area.section().is_some_and(is_used) => None,
             area => Some(format!("no pipeline uses the {area} {}", name(id))),
         }

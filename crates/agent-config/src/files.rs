@@ -43,16 +43,16 @@ pub struct ConfigFiles(Vec<ConfigFile>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFiles {
     /// There is no file.
-    #[error("a configuration has at least one file")]
+    #[error("a configuration needs at least one file")]
     None,
     /// More than [`MAX_FILES`].
-    #[error("a configuration has at most {MAX_FILES} files, this has {0}")]
+    #[error("a configuration can have at most {MAX_FILES} files, got {0}")]
     TooMany(usize),
     /// More than [`MAX_BYTES`].
-    #[error("a configuration has at most {MAX_BYTES} bytes, this has {0}")]
+    #[error("a configuration can have at most {MAX_BYTES} bytes, got {0}")]
     TooLarge(usize),
     /// A name that breaks a rule.
-    #[error("{file:?} is no name of a file: {rule}")]
+    #[error("invalid file name {file:?}: {rule}")]
     Name {
         /// The name, cut to 64 characters.
         file: String,
@@ -60,7 +60,7 @@ pub enum InvalidFiles {
         rule: &'static str,
     },
     /// Two files with one name.
-    #[error("there are two files with the name {0:?}")]
+    #[error("duplicate file name {0:?}")]
     Twice(String),
     /// A content type that is none.
     #[error("the content type of {0:?} must be 1 to {MAX_CONTENT_TYPE} visible ASCII characters")]
@@ -197,13 +197,13 @@ fn check_name(name: &str) -> Result<(), InvalidFiles> {
     } else if name.chars().any(char::is_control) {
         "it has a control character"
     } else if model::name::seen(name).is_err() {
-        "it has a character that cannot be seen"
+        "it has a non-printable character"
     } else if name.starts_with('/') {
         "it begins with a slash"
     } else if name.contains('\\') {
         "it has a backslash"
     } else if name.split('/').any(|part| part == "..") {
-        "it has a part that is \"..\""
+        "it has a \"..\" component"
     } else {
         return Ok(());
     };
@@ -239,11 +239,11 @@ mod tests {
     #[test]
     fn a_name_that_could_leave_the_agents_directory_is_refused() {
         refused("/etc/passwd", "it begins with a slash");
-        refused("../a", "it has a part that is \"..\"");
-        refused("a/..", "it has a part that is \"..\"");
+        refused("../a", "it has a \"..\" component");
+        refused("a/..", "it has a \"..\" component");
         refused("a\\b", "it has a backslash");
         refused("a\0b", "it has a control character");
-        refused("a\u{202e}b", "it has a character that cannot be seen");
+        refused("a\u{202e}b", "it has a non-printable character");
         refused("a\u{85}b", "it has a control character");
         refused(&"é".repeat(128), "it is longer than 255 bytes");
         for name in ["", "..a", "a..b", "...", "a/b.yaml", "ä"] {

@@ -10,16 +10,16 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AttributeKeyQuery {
-    /// What the keys begin with, whatever the case.
+    /// Case-insensitive key prefix.
     pub prefix: Option<String>,
-    /// 1 to 500, 100 when absent.
+    /// Page size, 1 to 500. Default: 100.
     pub limit: Option<u32>,
 }
 
-/// Answer of `GET /agents/attribute-keys`.
+/// Response of `GET /agents/attribute-keys`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttributeKeys {
-    /// Keys of attributes and labels that some agent has, in their order.
+    /// Attribute and label keys in use, sorted.
     pub items: Vec<String>,
 }
 
@@ -43,19 +43,19 @@ pub struct AgentQuery {
     /// `unmanaged`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_state: Option<String>,
-    /// Name of the configuration that it is given.
+    /// Name of the assigned configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<String>,
-    /// Whether agents that another one replaced are listed too.
+    /// Whether to include replaced agents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced: Option<bool>,
     /// `name`, `last_seen`, …; a leading `-` reverses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sort: Option<String>,
-    /// 1 to 500, 100 when absent.
+    /// Page size, 1 to 500. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// `next_cursor` of the page before.
+    /// `next_cursor` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
@@ -83,18 +83,18 @@ impl AgentQuery {
     }
 }
 
-/// Answer of `GET /agents`.
+/// Response of `GET /agents`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgentPage {
     /// The page's agents.
     pub items: Vec<AgentSummary>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many agents match on all pages.
+    /// Total number of matching agents.
     pub total: u64,
 }
 
-/// An agent as one row.
+/// Summary of an agent.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgentSummary {
     /// The agent's identity: a UUID as text.
@@ -113,35 +113,35 @@ pub struct AgentSummary {
     pub os: Option<String>,
     /// `connected`, `silent` or `disconnected`.
     pub state: String,
-    /// `websocket` or `http`: how it was connected last.
+    /// Transport of the last connection: `websocket` or `http`.
     pub transport: Option<String>,
-    /// Where it connected from.
+    /// Remote address of the connection.
     pub peer_address: Option<String>,
-    /// Since when it is connected; `null` while it is not.
+    /// When it connected; `null` while disconnected.
     pub connected_since: Option<String>,
-    /// The last time that anything came from it.
+    /// When it was last seen.
     pub last_seen: Option<String>,
     /// Its last health report; `null` when it never reported health.
     pub healthy: Option<bool>,
     /// The status text of that report.
     pub health_status: Option<String>,
-    /// What it says about the remote configuration; `null` when it said nothing.
+    /// Reported remote configuration status; `null` if never reported.
     pub remote_config: Option<RemoteConfig>,
-    /// The capabilities' names as the specification spells them.
+    /// Capability names, as in the OpAMP specification.
     pub capabilities: Vec<String>,
-    /// The agent that came in this one's place.
+    /// The agent that replaced this one.
     pub replaced_by: Option<String>,
-    /// The agent in whose place this one came.
+    /// The agent that this one replaced.
     pub replaces: Option<String>,
-    /// What operators say of it.
+    /// Labels set by operators.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// What it is given and how that went.
+    /// The assigned configuration and its state.
     #[serde(default)]
     pub config: AgentConfig,
 }
 
-/// The configuration that an agent is given, and how far it is with it.
+/// An agent's assigned configuration and its state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
     /// `in sync`, `offered`, `applying`, `failed`, `drifted`, `not configurable` or `unmanaged`.
@@ -150,16 +150,16 @@ pub struct AgentConfig {
     pub config: Option<String>,
     /// Number of the revision.
     pub revision: Option<u32>,
-    /// The assignment that gives it.
+    /// The assignment that selects it.
     pub assignment: Option<String>,
     /// Whether the agent is pinned to the revision.
     #[serde(rename = "override")]
     pub pinned: bool,
-    /// Why it failed or cannot be configured, in words.
+    /// Why it failed or cannot be configured.
     pub reason: Option<String>,
 }
 
-/// What an agent says about its remote configuration.
+/// An agent's reported remote configuration status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConfig {
     /// `unset`, `applied`, `applying` or `failed`.
@@ -168,27 +168,27 @@ pub struct RemoteConfig {
     pub error: Option<String>,
 }
 
-/// Answer of `GET /agents/{uid}`.
+/// Response of `GET /agents/{uid}`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgentDetail {
-    /// What the list shows.
+    /// The fields shown in the agent list.
     #[serde(flatten)]
     pub summary: AgentSummary,
     /// Its attributes.
     pub description: Description,
-    /// All capability bits as sent, decimal text (JSON numbers end at 2^53).
+    /// All reported capability bits, as a decimal string (JSON numbers lose precision above 2^53).
     pub capability_bits: String,
-    /// The bits that this version does not know, decimal text.
+    /// Capability bits unknown to this version, as a decimal string.
     pub unknown_capability_bits: String,
     /// The health tree.
     pub health: Option<Health>,
-    /// What it runs now, secrets masked.
+    /// The effective configuration, with secrets masked.
     pub effective_config: Option<EffectiveConfig>,
-    /// Components that it has.
+    /// Available components.
     pub components: Option<Components>,
-    /// As reported.
+    /// Package statuses, as reported.
     pub package_statuses: Option<Value>,
-    /// As reported.
+    /// Package statuses, as reported.
     pub connection_settings_status: Option<Value>,
     /// Custom message capabilities that it supports.
     pub custom_capabilities: Vec<String>,
@@ -198,19 +198,19 @@ pub struct AgentDetail {
     pub sequence_num: Option<u64>,
     /// When its instance_uid was bound to a credential.
     pub enrolled_at: Option<String>,
-    /// Which credential.
+    /// The credential it is bound to.
     pub credential: Option<CredentialRef>,
-    /// The first time that it was heard.
+    /// When it was first seen.
     pub first_seen: Option<String>,
-    /// What it is given; `null` when it is unmanaged.
+    /// The offered configuration; `null` if unmanaged.
     #[serde(default)]
     pub offered: Option<Offered>,
-    /// Where what it runs differs from what it is given; `null` when that cannot be said.
+    /// Differences between the effective and offered configurations; `null` if unknown.
     #[serde(default)]
     pub drift: Option<Vec<Drift>>,
 }
 
-/// The configuration that an agent is given.
+/// The configuration offered to an agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Offered {
     /// Its name.
@@ -223,23 +223,23 @@ pub struct Offered {
     pub files: Vec<ConfigFile>,
 }
 
-/// A place where an agent runs something else than it is given.
+/// A difference between an agent's effective and offered configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Drift {
-    /// The keys that lead there, such as `exporters.otlp.endpoint`, or the name of a file.
+    /// Key path, such as `exporters.otlp.endpoint`, or a file name.
     pub path: String,
-    /// What it is given there, secrets masked.
+    /// The offered value, with secrets masked.
     pub offered: String,
-    /// What it runs; `null` when it has nothing there.
+    /// The effective value; `null` if missing.
     pub effective: Option<String>,
 }
 
-/// An agent's attributes in the order in which it sent them.
+/// An agent's attributes, in the order reported.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Description {
-    /// They say which agent it is.
+    /// Attributes that identify the agent.
     pub identifying: Vec<Attribute>,
-    /// They say where and how it runs.
+    /// Attributes that describe where and how it runs.
     pub non_identifying: Vec<Attribute>,
 }
 
@@ -251,14 +251,14 @@ pub struct Attribute {
     /// `string`, `bool`, `int`, `double`, `bytes`, `array`, `map` or `empty`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its value: int as decimal text, bytes as base64, a double that is no number as text.
+    /// The value. Integers and non-finite doubles are strings; bytes are base64.
     pub value: Value,
 }
 
-/// The health of a component and of those below it.
+/// The health of a component and its subcomponents.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Health {
-    /// As reported.
+    /// Package statuses, as reported.
     pub healthy: bool,
     /// Human readable, may be empty.
     pub status: String,
@@ -266,16 +266,16 @@ pub struct Health {
     pub last_error: String,
     /// When the component started.
     pub start_time: Option<String>,
-    /// When the status was taken.
+    /// When the status was observed.
     pub status_time: Option<String>,
     /// Attributes of the component.
     pub attributes: Vec<Attribute>,
-    /// Components below this one.
+    /// Subcomponents.
     #[schema(no_recursion)]
     pub components: BTreeMap<String, Health>,
 }
 
-/// What an agent runs.
+/// An agent's effective configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EffectiveConfig {
     /// Its files.
@@ -295,11 +295,11 @@ pub struct ConfigFile {
     pub body: String,
     /// Whether anything was masked.
     pub redacted: bool,
-    /// `utf8`, or `base64` when the body is no text.
+    /// `utf8`, or `base64` for a binary body.
     pub encoding: String,
 }
 
-/// Components that an agent has.
+/// An agent's available components.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Components {
     /// The agent's hash of the list, hex.
@@ -311,7 +311,7 @@ pub struct Components {
 /// The remote configuration's status in full.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConfigStatus {
-    /// Hash of the configuration that it is about, hex.
+    /// Hash of the configuration that this status refers to, hex.
     pub hash: String,
     /// `unset`, `applied`, `applying` or `failed`.
     pub status: String,

@@ -3,31 +3,31 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// An API token as it is listed.
+/// An API token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiToken {
     /// Its id, shown in lists and used to revoke it.
     pub id: String,
-    /// What its maker called it.
+    /// Label chosen by its creator.
     pub label: String,
-    /// `viewer`, `operator` or `admin`; it never may do more than its owner.
+    /// `viewer`, `operator` or `admin`; capped at the owner's role.
     pub role: String,
-    /// The user that it belongs to.
+    /// The owner.
     pub created_by: String,
     /// RFC 3339.
     pub created_at: String,
-    /// When it ends by itself. `null`: never.
+    /// Expiry time; `null` if it never expires.
     pub expires_at: Option<String>,
-    /// Since when it is worth nothing. `null`: not revoked.
+    /// Revocation time; `null` if not revoked.
     pub revoked_at: Option<String>,
-    /// When it was used last, to the minute.
+    /// When it was last used, to the minute.
     pub last_used_at: Option<String>,
 }
 
-/// Answer of `GET /api-tokens`.
+/// Response of `GET /api-tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiTokenList {
-    /// One's own tokens, for administrators everybody's; the newest first.
+    /// The caller's tokens, or all tokens for administrators; newest first.
     pub items: Vec<ApiToken>,
 }
 
@@ -37,20 +37,20 @@ pub struct ApiTokenList {
 pub struct NewApiToken {
     /// 1 to 100 characters.
     pub label: String,
-    /// `viewer`, `operator` or `admin`, not more than one's own.
+    /// `viewer`, `operator` or `admin`; cannot exceed the caller's role.
     pub role: String,
-    /// How long it works: `90s`, `15m`, `12h`, `90d`. Absent or `null`: until it is revoked.
+    /// Lifetime, such as `90s`, `15m`, `12h` or `90d`. Omitted or `null`: no expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<String>,
 }
 
-/// Answer of `POST /api-tokens`.
+/// Response of `POST /api-tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedApiToken {
-    /// The token as it will be listed.
+    /// The token's metadata.
     #[serde(flatten)]
     pub item: ApiToken,
-    /// Its text. It is not stored and cannot be shown again.
+    /// The secret. It is not stored and cannot be shown again.
     pub token: String,
 }
 

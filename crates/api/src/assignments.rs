@@ -14,10 +14,10 @@ pub struct AssignmentQuery {
     /// Only assignments in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// 1 to 500, 100 when absent.
+    /// Page size, 1 to 500. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// `next_cursor` of the page before.
+    /// `next_cursor` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
@@ -27,52 +27,53 @@ pub struct AssignmentQuery {
 pub struct AssignmentPage {
     /// The page's assignments, highest priority first.
     pub items: Vec<Assignment>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many match on all pages.
+    /// Total number of matches.
     pub total: u64,
 }
 
-/// A configuration for all agents that meet a selector.
+/// Assigns a configuration to all agents that match a selector.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Assignment {
     /// Its id.
     pub id: String,
     /// The configuration's name.
     pub config: String,
-    /// Who gets it; empty: every agent.
+    /// Agent selector; empty matches every agent.
     pub selector: String,
-    /// The highest one that matches an agent wins; of two equal ones the older.
+    /// The matching assignment with the highest priority wins; ties go to the older one.
     pub priority: i32,
     /// `rolling`, `paused`, `done`, `aborted` or `clearing`.
     pub state: String,
-    /// The revision that it gives or is going to; while a rollout runs its target, else the settled one.
+    /// The target revision during a rollout, otherwise the settled revision.
     pub revision: u32,
-    /// What every agent gets that no rollout has released another one for; `null` before the first is done.
+    /// The revision for agents not released by a rollout; `null` until the first rollout completes.
     pub settled_revision: Option<u32>,
-    /// How much of the eligible agents one batch releases, 1 to 100.
+    /// Batch size, as a percentage of eligible agents (1 to 100).
     pub batch_percent: u32,
-    /// Why it waits for an operator; `null` unless `paused`.
+    /// Why the rollout is paused; `null` unless `paused`.
     pub pause: Option<Pause>,
-    /// How far it is.
+    /// Rollout progress.
     pub progress: Progress,
-    /// Who made it.
+    /// Who created it.
     pub created_by: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
-    /// Its last change, RFC 3339: of one that is paused or over, since when, unless its selector or priority was changed after.
+    /// Time of the last change, RFC 3339. For a paused or finished rollout this is when it stopped, unless
+    /// the selector or priority changed later.
     pub updated_at: String,
 }
 
-/// Answer of `GET /assignments`, with all that the server reports on each assignment.
+/// Response of `GET /assignments`, with the full status of each assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = AssignmentPage)]
 pub struct AssignmentStatusPage {
     /// The page's assignments, highest priority first.
     pub items: Vec<AssignmentStatus>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many match on all pages.
+    /// Total number of matches.
     pub total: u64,
 }
 
@@ -99,7 +100,7 @@ impl std::ops::Deref for AssignmentStatus {
     }
 }
 
-/// Why a rollout waits.
+/// Why a rollout is paused.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pause {
     /// `failed`, `health lost`, `no answer`, `left` or `operator`.
@@ -110,32 +111,32 @@ pub struct Pause {
     pub agent_name: Option<String>,
     /// `host.name` of that agent.
     pub host: Option<String>,
-    /// The reason in words.
+    /// Human-readable reason.
     pub text: String,
 }
 
-/// Agents of an assignment, counted.
+/// Agent counts of an assignment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Progress {
-    /// Meet the selector.
+    /// Agents that match the selector.
     pub matched: u64,
-    /// Of those, can be configured and get nothing else.
+    /// Matching agents that are configurable and not assigned anything else.
     pub eligible: u64,
-    /// Of those, have been released for the target.
+    /// Eligible agents released for the target revision.
     pub released: u64,
-    /// Run the target revision.
+    /// Agents running the target revision.
     pub applied: u64,
-    /// Were offered it and have not answered, or said that they are at it.
+    /// Agents that have not responded to the offer, or are applying it.
     pub applying: u64,
-    /// Said that they could not.
+    /// Agents that failed to apply it.
     pub failed: u64,
-    /// Are connected and not released yet.
+    /// Connected agents not yet released.
     pub waiting: u64,
-    /// Are not connected.
+    /// Disconnected agents.
     pub offline: u64,
-    /// Cannot be configured remotely.
+    /// Agents that do not accept remote configuration.
     pub incapable: u64,
-    /// Get something else from a stronger assignment or an override.
+    /// Agents with a higher-priority assignment or an override.
     pub outranked: u64,
 }
 
@@ -145,27 +146,27 @@ pub struct Progress {
 pub struct NewAssignment {
     /// The configuration's name.
     pub config: String,
-    /// Absent: the latest.
+    /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u32>,
-    /// Who gets it; empty: every agent.
+    /// Agent selector; empty matches every agent.
     pub selector: String,
-    /// Absent: 0.
+    /// Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<i32>,
-    /// 1 to 100. Absent: 10.
+    /// 1 to 100. Default: 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
 }
 
-/// Body of `PATCH /assignments/{id}`. What is absent stays.
+/// Body of `PATCH /assignments/{id}`. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AssignmentPatch {
-    /// Who gets it.
+    /// Agent selector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Its rank.
+    /// Priority; the highest wins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<i32>,
     /// 1 to 100.
@@ -179,7 +180,7 @@ pub struct AssignmentPatch {
 pub struct SetRevision {
     /// The revision's number.
     pub revision: u32,
-    /// 1 to 100. Absent: as the assignment says, and all at once for an older revision.
+    /// 1 to 100. Default: the assignment's batch size, or 100 for an older revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
 }
@@ -188,7 +189,7 @@ pub struct SetRevision {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reason {
-    /// Why, for those who come later.
+    /// The reason to record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -197,7 +198,7 @@ pub struct Reason {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DeleteAssignment {
-    /// Whether the agents are told to forget the configuration. Absent: they run on with it.
+    /// Whether to clear the configuration from the agents. By default they keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clear: Option<bool>,
 }
@@ -209,26 +210,26 @@ pub struct AssignedQuery {
     /// A state of an agent's configuration, or `waiting`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// 1 to 500, 100 when absent.
+    /// Page size, 1 to 500. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// `next_cursor` of the page before.
+    /// `next_cursor` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
 
-/// Answer of `GET /assignments/{id}/agents`.
+/// Response of `GET /assignments/{id}/agents`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignedPage {
     /// The page's agents.
     pub items: Vec<AssignedAgent>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many there are on all pages.
+    /// Total across all pages.
     pub total: u64,
 }
 
-/// An agent as its assignment sees it.
+/// An agent's status within an assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignedAgent {
     /// Its identity.
@@ -241,7 +242,7 @@ pub struct AssignedAgent {
     pub connection: String,
     /// The state of its configuration, as in [`crate::agents::AgentConfig`].
     pub state: String,
-    /// The revision that it is to have now.
+    /// Its desired revision.
     pub revision: Option<u32>,
     /// Why it failed.
     pub error: Option<String>,
@@ -249,45 +250,45 @@ pub struct AssignedAgent {
     pub released: bool,
 }
 
-/// Body of `POST /assignments/preview`: what would happen if this assignment were made or changed.
+/// Body of `POST /assignments/preview`: a dry run of creating or updating an assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewRequest {
     /// The configuration's name.
     pub config: String,
-    /// Absent: the latest.
+    /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u32>,
-    /// Who gets it; empty: every agent.
+    /// Agent selector; empty matches every agent.
     pub selector: String,
-    /// Absent: 0.
+    /// Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<i32>,
-    /// 1 to 100. Absent: 10.
+    /// 1 to 100. Default: 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
-    /// The assignment that would be changed. Absent: a new one.
+    /// The assignment to update. Omit to preview a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assignment: Option<String>,
-    /// How many agents the answer names, 0 to 500; 100 when absent.
+    /// Maximum number of agents to list, 0 to 500. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
 
-/// Answer of `POST /assignments/preview`.
+/// Response of `POST /assignments/preview`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Preview {
-    /// How many agents meet the selector.
+    /// Number of agents that match the selector.
     pub matched: u64,
-    /// How many would be given this revision by this assignment.
+    /// How many would get this revision from this assignment.
     pub gets: u64,
     /// Of those, how many do not have it yet.
     pub changes: u64,
-    /// Of those, how many are not connected: they get it when they come back.
+    /// Of those, how many are disconnected and get it on reconnect.
     pub offline: u64,
     /// How many match and cannot be configured.
     pub incapable: u64,
-    /// How many match and get something else from a stronger assignment.
+    /// How many match but have a higher-priority assignment.
     pub outranked: u64,
     /// How many match and are pinned to a revision.
     pub overridden: u64,
@@ -295,7 +296,7 @@ pub struct Preview {
     pub batches: u32,
     /// The first agents; those that would change come first.
     pub agents: Vec<PreviewAgent>,
-    /// How many there are in all.
+    /// Total count.
     pub total: u64,
 }
 
@@ -312,15 +313,15 @@ pub struct PreviewAgent {
     pub connection: String,
     /// `gets`, `has it`, `offline`, `not configurable`, `outranked` or `overridden`.
     pub outcome: String,
-    /// Why, in words, where the outcome alone does not say it.
+    /// Explanation of the outcome, if needed.
     pub reason: Option<String>,
-    /// What it is given now.
+    /// Its currently assigned revision.
     pub now: Option<RevisionRef>,
-    /// How it stands with that, as `AssignedAgent.state`; `null`: nothing was decided about it yet.
+    /// Its current configuration state, as in `AssignedAgent.state`; `null` if not evaluated yet.
     pub state: Option<String>,
 }
 
-/// A revision by name.
+/// A reference to a revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RevisionRef {
     /// The configuration's name.
@@ -335,20 +336,20 @@ pub struct RevisionRef {
 pub struct NewOverride {
     /// The configuration's name.
     pub config: String,
-    /// Absent: the latest.
+    /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u32>,
 }
 
-/// Answer of `PUT /agents/{uid}/config`.
+/// Response of `PUT /agents/{uid}/config`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Override {
     /// The configuration's name.
     pub config: String,
     /// The revision that the agent is pinned to.
     pub revision: u32,
-    /// Who did it.
+    /// Who pinned it.
     pub created_by: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
 }

@@ -11,16 +11,16 @@ pub struct AuditFilter {
     /// The actor's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
-    /// An action such as `config.create`, or all of a noun: `config`.
+    /// An action such as `config.create`, or a resource type such as `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,
-    /// An object such as `config/otel`, or all of a noun: `config`.
+    /// An object such as `config/otel`, or a resource type such as `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
-    /// Not before this moment, RFC 3339.
+    /// Start time (inclusive), RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Before this moment, RFC 3339.
+    /// End time (exclusive), RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
@@ -38,43 +38,43 @@ impl AuditFilter {
     }
 }
 
-/// An entry of the audit trail.
+/// An audit log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AuditItem {
-    /// Its number, decimal text; later entries have higher ones.
+    /// Increasing entry ID, as a decimal string.
     pub id: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub at: String,
-    /// Who.
+    /// The actor.
     pub actor: AuditActor,
-    /// From which address; empty for the server itself.
+    /// Client address; empty for the server itself.
     pub address: String,
-    /// What was done: `config.create`.
+    /// The action, such as `config.create`.
     pub action: String,
-    /// To what: `config/otel`.
+    /// The affected object, such as `config/otel`.
     pub object: String,
-    /// What mattered before; secrets and the texts of configurations never stand here.
+    /// Relevant values before the change. Never includes secrets or configuration contents.
     pub before: Option<Value>,
-    /// What mattered after.
+    /// Relevant values after the change.
     pub after: Option<Value>,
 }
 
-/// Who changed something.
+/// The actor of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditActor {
-    /// `user`, `token` (a program with an API token) or `system` (the server, or whoever has its machine).
+    /// `user`, `token` (an API token) or `system` (the server, or a local command on its machine).
     pub kind: String,
     /// The user's name, or the token's label and number.
     pub name: String,
 }
 
-/// Answer of `GET /audit`.
+/// Response of `GET /audit`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AuditPage {
-    /// The newest first.
+    /// Newest first.
     pub items: Vec<AuditItem>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many entries match on all pages.
+    /// Total number of matching entries.
     pub total: u64,
 }

@@ -60,7 +60,7 @@ pub enum ClientError {
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
     /// The server does not accept the token that was sent.
-    #[error("{url} does not accept {name}: it is wrong, has expired or was revoked")]
+    #[error("{url} rejected {name}: it is invalid, expired or revoked")]
     Credential {
         /// The server's URL.
         url: String,
@@ -86,7 +86,7 @@ pub enum ClientError {
         reason: String,
     },
     /// Something answered that is no Muster server, or a much newer one.
-    #[error("{url} answered something unexpected: {reason}")]
+    #[error("unexpected response from {url}: {reason}")]
     Unexpected {
         /// What was asked for.
         url: String,
@@ -94,7 +94,7 @@ pub enum ClientError {
         reason: String,
     },
     /// The URL is none, its scheme is neither http nor https, or it holds a user.
-    #[error("{0:?} is no URL of a server (http://… or https://…, without a user)")]
+    #[error("invalid server URL {0:?}; use http://… or https://…, without a username")]
     Url(String),
 }
 
@@ -228,7 +228,7 @@ impl Client {
         let date = response.headers().get("date").and_then(|date| date.to_str().ok());
         date.and_then(|date| httpdate::parse_http_date(date).ok()).ok_or_else(|| ClientError::Unexpected {
             url: self.base.clone(),
-            reason: "it does not say what time it is".to_owned(),
+            reason: "missing or invalid Date header".to_owned(),
         })
     }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /config-secrets`.
+/// Response of `GET /config-secrets`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigSecretList {
     /// The secrets, by name.
@@ -21,6 +21,6 @@ pub struct ConfigSecret {
     pub used_by: Vec<String>,
     /// Who set this version.
     pub created_by: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
 }

@@ -11,48 +11,48 @@ pub struct ConfigQuery {
     /// Part of the name or of the description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub q: Option<String>,
-    /// 1 to 500, 100 when absent.
+    /// Page size, 1 to 500. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// `next_cursor` of the page before.
+    /// `next_cursor` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
 
-/// Answer of `GET /configs`.
+/// Response of `GET /configs`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigPage {
     /// The page's configurations, by name.
     pub items: Vec<ConfigSummary>,
-    /// Where the next page begins; `null` on the last one.
+    /// Cursor of the next page; `null` on the last page.
     pub next_cursor: Option<String>,
-    /// How many match on all pages.
+    /// Total number of matches.
     pub total: u64,
 }
 
-/// A configuration as one row.
+/// Summary of a configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigSummary {
     /// Its name: `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: String,
-    /// What it is for; may be empty.
+    /// Description; may be empty.
     pub description: String,
     /// The number of the latest revision.
     pub revision: u32,
     /// When the latest revision was written, RFC 3339.
     pub updated_at: String,
-    /// Who wrote it.
+    /// The author.
     pub author: String,
     /// How many assignments use it.
     pub assignments: u64,
-    /// How many agents are to have it, in any revision.
+    /// Number of agents assigned any of its revisions.
     pub agents: u64,
 }
 
 /// A configuration with the files of its latest revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigDetail {
-    /// What the list shows.
+    /// The fields shown in the agent list.
     #[serde(flatten)]
     pub summary: ConfigSummary,
     /// When it was created, RFC 3339.
@@ -81,7 +81,7 @@ pub struct NewFile {
     /// Its name: at most 255 bytes, relative, without `..`. Empty only when there is no other file.
     #[serde(default)]
     pub name: String,
-    /// Its MIME type. Absent: by its name.
+    /// MIME type. Default: inferred from the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
     /// Its text.
@@ -94,26 +94,26 @@ pub struct NewFile {
 pub struct NewConfig {
     /// Its name: `[a-z0-9][a-z0-9._-]{0,62}`.
     pub name: String,
-    /// What it is for.
+    /// Description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Why the first revision was written.
+    /// Message for the first revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// 1 to 64 files, 1 MiB together.
+    /// 1 to 64 files, at most 1 MiB in total.
     pub files: Vec<NewFile>,
 }
 
-/// Body of `PATCH /configs/{name}`. What is absent stays.
+/// Body of `PATCH /configs/{name}`. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigPatch {
-    /// What it is for.
+    /// Description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
 }
 
-/// Body of `POST /configs/import`: a configuration made of what an agent runs.
+/// Body of `POST /configs/import`: creates a configuration from an agent's effective configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigImport {
@@ -121,34 +121,34 @@ pub struct ConfigImport {
     pub agent: String,
     /// The name of the new configuration.
     pub name: String,
-    /// Why the revision was written.
+    /// Revision message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// Answer of `GET /configs/{name}/revisions`.
+/// Response of `GET /configs/{name}/revisions`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RevisionList {
     /// Every revision, newest first.
     pub items: Vec<RevisionSummary>,
 }
 
-/// A revision as one row.
+/// Summary of a revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RevisionSummary {
-    /// 1 for the first one.
+    /// Revision number, starting at 1.
     pub number: u32,
-    /// Who wrote it.
+    /// The author.
     pub author: String,
-    /// Why; may be empty.
+    /// Message; may be empty.
     pub message: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
     /// The hash that agents report for it, hex.
     pub hash: String,
     /// Its files without their text.
     pub files: Vec<FileSummary>,
-    /// How many assignments give it to somebody.
+    /// Number of assignments that use this revision.
     pub assignments: u64,
 }
 
@@ -159,7 +159,7 @@ pub struct FileSummary {
     pub name: String,
     /// Its MIME type.
     pub content_type: String,
-    /// How long its text is, in bytes.
+    /// Size in bytes.
     pub size: u64,
 }
 
@@ -168,13 +168,13 @@ pub struct FileSummary {
 pub struct Revision {
     /// The configuration's name.
     pub config: String,
-    /// 1 for the first one.
+    /// Revision number, starting at 1.
     pub number: u32,
-    /// Who wrote it.
+    /// The author.
     pub author: String,
-    /// Why; may be empty.
+    /// Message; may be empty.
     pub message: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
     /// The hash that agents report for it, hex.
     pub hash: String,
@@ -186,12 +186,12 @@ pub struct Revision {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRevision {
-    /// Why it is written.
+    /// Revision message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// All files, also those that stay as they are.
+    /// All files, including unchanged ones.
     pub files: Vec<NewFile>,
-    /// The revision that the writer saw; refused when it is not the latest any more.
+    /// The base revision. The request is rejected if it is no longer the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub based_on: Option<u32>,
 }
@@ -202,7 +202,7 @@ pub struct NewRevision {
 pub struct CheckRequest {
     /// The files.
     pub files: Vec<NewFile>,
-    /// The configuration that they are for: the answer says what saving them would do. It need not exist.
+    /// The target configuration, which need not exist. The response says what saving would do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<String>,
 }
@@ -215,22 +215,22 @@ pub struct Draft {
     pub files: Vec<NewFile>,
 }
 
-/// Answer of `POST /configs/check`.
+/// Response of `POST /configs/check`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Check {
-    /// Whether it would be accepted: no problem is an error.
+    /// Whether the files would be accepted (no errors).
     pub valid: bool,
-    /// What was found, by file and line.
+    /// Errors and warnings, by file and line.
     pub problems: Vec<ConfigProblem>,
     /// What saving them would do: `created`, `changed` or `unchanged`. Only when `config` was given and they are valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<String>,
-    /// The number of the revision that would be the latest then.
+    /// The latest revision number after saving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u32>,
 }
 
-/// Something that is wrong or odd in a file.
+/// An error or warning in a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigProblem {
     /// The name of the file.
@@ -249,10 +249,10 @@ pub struct ConfigProblem {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DiffQuery {
-    /// A revision's number. Absent: the one before `to`.
+    /// A revision's number. Default: the one before `to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u32>,
-    /// A revision's number. Absent: the latest.
+    /// A revision's number. Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
 }
@@ -261,20 +261,20 @@ pub struct DiffQuery {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DraftDiff {
-    /// What was. Excludes `config`.
+    /// The old files. Conflicts with `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<Draft>,
-    /// What was is a revision of this configuration, as the server has it.
+    /// Use a stored revision of this configuration as the old side.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<String>,
-    /// Which one, with `config`. Absent: the latest.
+    /// The revision of `config`. Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u32>,
-    /// What is to be.
+    /// The new files.
     pub to: Draft,
 }
 
-/// The difference between two sets of files: of their text, and of what it means to a Collector.
+/// A textual and semantic (Collector) diff of two sets of files.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diff {
     /// The files that differ.
@@ -283,7 +283,7 @@ pub struct Diff {
     pub changes: Vec<Change>,
 }
 
-/// The difference of one file.
+/// The diff of one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileDiff {
     /// Its name.
@@ -294,7 +294,7 @@ pub struct FileDiff {
     pub lines: Vec<DiffLine>,
 }
 
-/// One line of a difference.
+/// One line of a diff.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiffLine {
     /// `same`, `added` or `removed`.
@@ -303,7 +303,7 @@ pub struct DiffLine {
     pub old: Option<u32>,
     /// Its number in the new text, from 1.
     pub new: Option<u32>,
-    /// The line without its end.
+    /// The line, without its line ending.
     pub text: String,
 }
 
@@ -316,6 +316,6 @@ pub struct Change {
     pub name: String,
     /// `added`, `removed` or `changed`.
     pub change: String,
-    /// What differs in it, in words; may be empty.
+    /// Human-readable description of the change; may be empty.
     pub detail: String,
 }

@@ -6,53 +6,54 @@ use utoipa::ToSchema;
 
 use crate::audit::AuditActor;
 
-/// Answer of `GET /agents/{uid}/timeline`.
+/// Response of `GET /agents/{uid}/timeline`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Timeline {
-    /// The newest first. What is known of changes by people and programs is the audit trail's; of the agent itself
-    /// only the last turn of each kind is kept.
+    /// Newest first. Changes by users and API clients come from the audit log; of the agent's own events,
+    /// only the latest of each kind is kept.
     pub items: Vec<TimelineItem>,
 }
 
-/// A turn in an agent's life, with its cause.
+/// An event in an agent's timeline, with its cause.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TimelineItem {
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub at: String,
-    /// What happened: an action of the audit trail such as `agent.pin` or `assignment.set-revision`, or
-    /// `agent.first-seen`, `agent.enrolled`, `agent.connected`, `agent.disconnected`, `agent.health`, `agent.released`.
+    /// What happened: an action of the audit log such as `agent.pin` or `assignment.set-revision`, or
+    /// `agent.first-seen`, `agent.enrolled`, `agent.connected`, `agent.disconnected`, `agent.health`,
+    /// `agent.released`.
     pub action: String,
     /// What was changed: `agent/…`, `assignment/7`.
     pub object: String,
-    /// Who changed it; `null` for what the agent did itself, and what a rollout did.
+    /// The actor; `null` for events caused by the agent or a rollout.
     pub actor: Option<AuditActor>,
-    /// The same in words, where there is more to say.
+    /// Human-readable details, if any.
     pub text: Option<String>,
-    /// What mattered before, as in the audit trail.
+    /// Relevant values before the change, as in the audit log.
     pub before: Option<Value>,
-    /// What mattered after.
+    /// Relevant values after the change.
     pub after: Option<Value>,
 }
 
-/// Answer of `GET /agents/{uid}/messages`.
+/// Response of `GET /agents/{uid}/messages`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Messages {
-    /// Asking begins to keep the agent's messages, and keeps on until this moment; ask again before it, RFC 3339.
+    /// When message capture ends, RFC 3339. Each request starts or extends it.
     pub kept_until: String,
-    /// The newest first, at most 20.
+    /// Up to 20 messages, newest first.
     pub items: Vec<AgentMessage>,
 }
 
 /// A message between an agent and the server, decoded.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgentMessage {
-    /// When it passed, RFC 3339.
+    /// When it was sent or received, RFC 3339.
     pub at: String,
     /// `from agent` or `to agent`.
     pub direction: String,
     /// Its length in bytes, without framing and before compression.
     pub size: u64,
-    /// Its fields by the names of the specification. Configurations have secrets masked, connection settings and custom
-    /// messages say only that they are there. `null` when it was too long to be kept.
+    /// The fields, named as in the specification. Secrets in configurations are masked; connection settings
+    /// and custom messages show only their presence. `null` if too large to store.
     pub body: Option<Value>,
 }

@@ -8,99 +8,100 @@ use utoipa::ToSchema;
 /// A host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Host {
-    /// Its identifier, for ever.
+    /// Permanent ID.
     pub id: String,
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// `online`, `offline`, `joining` (it never connected yet).
+    /// `online`, `offline` or `joining` (never connected).
     pub state: String,
-    /// Since when it is so, RFC 3339; `null`: it never connected.
+    /// When it entered this state, RFC 3339; `null` if it never connected.
     pub since: Option<String>,
-    /// `normal` or `cordoned`: gets nothing new.
+    /// `normal` or `cordoned` (no new replicas).
     pub mode: String,
-    /// It adds and changes, and removes nothing, until somebody ends that: the server was restored from a back-up.
+    /// Whether removals are suspended after the server was restored from a backup. The host only creates and
+    /// updates until an operator clears this.
     pub adopting: bool,
     /// Set by operators.
     pub labels: BTreeMap<String, String>,
-    /// Paths of it that containers may see.
+    /// Host paths that containers may mount.
     pub allowed_paths: Vec<String>,
     /// Its address in the mesh.
     pub mesh_ip: String,
-    /// From where it is connected.
+    /// Remote address of its connection.
     pub address: Option<String>,
     /// The agent's version.
     pub agent_version: String,
-    /// The system's name and version.
+    /// Operating system name and version.
     pub os: String,
     /// The kernel's release.
     pub kernel: String,
-    /// The processor: `x86_64`.
+    /// CPU architecture, such as `x86_64`.
     pub arch: String,
-    /// Processors.
+    /// Number of CPUs.
     pub cpus: u32,
     /// Memory in bytes.
     pub memory_bytes: u64,
-    /// Memory that could be had, in bytes.
+    /// Available memory in bytes.
     pub memory_available_bytes: Option<u64>,
-    /// Share of its processors in use over the last interval, 0 to 1.
+    /// CPU utilization over the last interval, 0 to 1.
     pub cpu_used: Option<f64>,
-    /// The disk of the engine, in bytes.
+    /// Size of the container engine's disk in bytes.
     pub disk_total_bytes: u64,
-    /// What is free of it, in bytes.
+    /// Free space on that disk in bytes.
     pub disk_free_bytes: u64,
-    /// The engine's version; `null`: none answers.
+    /// Container engine version; `null` if the engine is not responding.
     pub engine: Option<String>,
-    /// How many replicas it should have.
+    /// Desired number of replicas.
     pub replicas: u32,
-    /// How many of them work, as far as is known: none while it is offline, or no container engine answers there.
+    /// Number of replicas known to be ready; 0 while the host is offline or its engine is not responding.
     pub ready: u32,
-    /// The state that it applied last.
+    /// Generation of the last applied state.
     pub generation: u64,
-    /// Whether it has applied what it was told last.
+    /// Whether it has applied the latest desired state.
     pub in_sync: bool,
-    /// What is wrong there, one sentence each; the worst first.
+    /// Current problems, one sentence each, most severe first.
     pub problems: Vec<String>,
-    /// `/etc/machine-id`: an OpAMP agent with this `host.id` lives there.
+    /// `/etc/machine-id`; matches the `host.id` of OpAMP agents on this host.
     pub machine_id: String,
-    /// How far its clock is off, in milliseconds; positive: ahead.
+    /// Clock skew in milliseconds; positive if the host is ahead.
     pub clock_skew_ms: Option<i64>,
     /// RFC 3339.
     pub joined_at: String,
-    /// When it was heard last, RFC 3339.
+    /// When it was last seen, RFC 3339.
     pub last_seen: Option<String>,
-    /// Counts changes by people; `ETag` of the host.
+    /// Incremented on each operator change; the host's `ETag`.
     pub version: u64,
 }
 
-/// Answer of `GET /hosts`.
+/// Response of `GET /hosts`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct HostList {
     /// Every host, by name.
     pub items: Vec<Host>,
 }
 
-/// Body of `PATCH /hosts/{host}`. What is absent stays.
+/// Body of `PATCH /hosts/{host}`. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeHost {
-    /// Another name.
+    /// New name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// These labels and no others.
+    /// Replaces all labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labels: Option<BTreeMap<String, String>>,
     /// `normal` or `cordoned`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
-    /// These paths and no others.
+    /// Replaces all allowed paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowed_paths: Option<Vec<String>>,
-    /// `false`: the host may remove what it is not told to run.
+    /// `false` allows the host to remove whatever is not in its desired state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopting: Option<bool>,
 }
 
-/// A line of a host's own log.
+/// A line of the host agent's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostLogLine {
     /// RFC 3339.
@@ -109,29 +110,29 @@ pub struct HostLogLine {
     pub level: String,
     /// `agent`, `docker`, `net`, `replica`.
     pub source: String,
-    /// What.
+    /// The message.
     pub text: String,
 }
 
-/// Answer of `GET /hosts/{host}/log`.
+/// Response of `GET /hosts/{host}/log`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostLog {
     /// The last lines, oldest first.
     pub items: Vec<HostLogLine>,
 }
 
-/// A join token as it is listed.
+/// A join token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinToken {
     /// Its id.
     pub id: String,
     /// `waiting`, `used`, `expired`, `revoked`.
     pub state: String,
-    /// The name that the host shall have; empty: its hostname.
+    /// Name for the new host; if empty, its hostname.
     pub host_name: String,
-    /// The host whose place a machine takes.
+    /// The host to replace.
     pub for_host: Option<String>,
-    /// Who made it.
+    /// Who created it.
     pub created_by: String,
     /// RFC 3339.
     pub created_at: String,
@@ -143,10 +144,10 @@ pub struct JoinToken {
     pub used_by: Option<String>,
 }
 
-/// Answer of `GET /join-tokens`.
+/// Response of `GET /join-tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinTokenList {
-    /// The newest first.
+    /// Newest first.
     pub items: Vec<JoinToken>,
 }
 
@@ -154,26 +155,26 @@ pub struct JoinTokenList {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewJoinToken {
-    /// The name that the host shall have. Absent: its hostname.
+    /// Name for the new host. Default: its hostname.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_name: Option<String>,
-    /// Seconds until it is refused; an hour when absent, a week at most.
+    /// Lifetime in seconds. Default: one hour; maximum: one week.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_seconds: Option<u64>,
-    /// A host whose place the machine takes: one that was made anew. Its name and what runs there stay.
+    /// The host that a rebuilt machine replaces. Its name and workloads are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_host: Option<String>,
 }
 
-/// Answer of `POST /join-tokens`.
+/// Response of `POST /join-tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedJoinToken {
-    /// The token as it will be listed.
+    /// The token's metadata.
     #[serde(flatten)]
     pub item: JoinToken,
-    /// Its text, shown only now.
+    /// The secret, shown only once.
     pub token: String,
-    /// What is pasted on the machine, with the token in it.
+    /// The join command to run on the machine, including the token.
     pub command: String,
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Body and answer of `PUT /agents/{uid}/labels`: all labels of one agent.
+/// Body and response of `PUT /agents/{uid}/labels`: all labels of one agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Labels {
@@ -14,14 +14,14 @@ pub struct Labels {
     pub labels: BTreeMap<String, String>,
 }
 
-/// Body of `POST /labels`: changes labels of the agents that meet the selector, or of those that are listed.
+/// Body of `POST /labels`: changes the labels of agents given by selector or by list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LabelChange {
-    /// The agents that meet it; empty: every agent. Excludes `agents`.
+    /// Agent selector; empty matches every agent. Conflicts with `agents`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// These agents, by instance_uid. Excludes `selector`.
+    /// Agents by instance_uid. Conflicts with `selector`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agents: Option<Vec<String>>,
     /// Labels to set.
@@ -32,14 +32,14 @@ pub struct LabelChange {
     pub remove: Vec<String>,
 }
 
-/// Answer of `POST /labels`.
+/// Response of `POST /labels`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LabelOutcome {
-    /// How many agents were meant.
+    /// Number of matching agents.
     pub matched: u64,
-    /// How many of them have other labels now.
+    /// Number of agents whose labels changed.
     pub changed: u64,
-    /// How many of them would have had more than 64 labels, and keep those that they had.
+    /// Number of agents left unchanged because they would exceed 64 labels.
     #[serde(default)]
     pub full: u64,
 }

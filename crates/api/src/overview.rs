@@ -5,57 +5,56 @@ use utoipa::ToSchema;
 
 use crate::assignments::Assignment;
 
-/// Answer of `GET /overview`.
+/// Response of `GET /overview`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Overview {
     /// The server's version.
     pub version: String,
     /// Seconds since the server started.
     pub uptime_seconds: u64,
-    /// How many agents are in which state.
+    /// Agent counts by state.
     pub agents: AgentCounts,
-    /// SHA-256 of the certificate authority's public key (SPKI), hex; `null` without TLS or with a certificate
-    /// of one's own.
+    /// SHA-256 of the CA's public key (SPKI), hex; `null` without TLS or with a custom certificate.
     pub ca_fingerprint: Option<String>,
     /// The URL that agents connect to.
     pub opamp_endpoint: String,
     /// The URL of console and API.
     pub public_url: String,
-    /// When the server's data was restored from a back-up; `null` if it never was. What happened between the back-up
-    /// and then is not known to it.
+    /// When the data was restored from a backup; `null` if never. Changes between the backup and the restore
+    /// are unknown to the server.
     #[serde(default)]
     pub restored_at: Option<String>,
-    /// How many agents are how far with their configuration.
+    /// Agent counts by configuration state.
     #[serde(default)]
     pub config: ConfigCounts,
-    /// Assignments on their way: `rolling`, `paused` or `clearing`.
+    /// Assignments in progress: `rolling`, `paused` or `clearing`.
     #[serde(default)]
     pub rollouts: Vec<Assignment>,
     /// The most frequent versions, at most 20.
     #[serde(default)]
     pub versions: Vec<VersionCount>,
-    /// The most frequent reasons of agents that failed within the last hour and fail still, at most 10. After a restart of
-    /// the server: since then.
+    /// The 10 most frequent errors of agents that failed in the last hour and are still failing. Reset when
+    /// the server restarts.
     #[serde(default)]
     pub failures: Vec<Failure>,
 }
 
-/// Agents by state of their configuration.
+/// Agent counts by configuration state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigCounts {
-    /// Run what they are given.
+    /// Agents running their assigned configuration.
     pub in_sync: u64,
-    /// Were offered it and have not answered.
+    /// Agents that have not responded to the offer.
     pub offered: u64,
-    /// Are at it.
+    /// Agents applying it.
     pub applying: u64,
-    /// Could not.
+    /// Agents that failed to apply it.
     pub failed: u64,
-    /// Said that they applied it and run something else.
+    /// Agents that reported it applied, but whose effective configuration differs.
     pub drifted: u64,
-    /// Cannot be configured remotely.
+    /// Agents that do not accept remote configuration.
     pub not_configurable: u64,
-    /// Are given nothing.
+    /// Agents with no assigned configuration.
     pub unmanaged: u64,
 }
 
@@ -66,32 +65,32 @@ pub struct VersionCount {
     pub name: String,
     /// `service.version`; may be empty.
     pub version: String,
-    /// How many.
+    /// Number of agents.
     pub agents: u64,
 }
 
 /// A reason why configurations failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
-    /// What the agents said.
+    /// The reported error.
     pub error: String,
-    /// How many said it.
+    /// Number of agents that reported it.
     pub agents: u64,
     /// The instance_uid of one of them.
     pub example: String,
 }
 
-/// Agents by state. `unhealthy` counts those of the connected and silent ones that say they are not healthy.
+/// Agent counts by state. `unhealthy` counts connected and silent agents that report being unhealthy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentCounts {
     /// Connected now.
     pub connected: u64,
-    /// Connected as far as we know, but overdue.
+    /// Presumed connected, but the heartbeat is overdue.
     pub silent: u64,
-    /// Gone.
+    /// Not connected.
     pub disconnected: u64,
-    /// Connected or silent, and the last health report was not healthy. Of agents that are gone nobody knows.
+    /// Connected or silent, and last reported unhealthy. The health of disconnected agents is unknown.
     pub unhealthy: u64,
-    /// All that are known.
+    /// All known agents.
     pub total: u64,
 }

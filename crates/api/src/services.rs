@@ -8,9 +8,9 @@ use utoipa::ToSchema;
 /// A file with its text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TextFile {
-    /// The name that problems give it.
+    /// The file name used in diagnostics.
     pub name: String,
-    /// What it says.
+    /// The content.
     pub text: String,
 }
 
@@ -18,12 +18,12 @@ pub struct TextFile {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Deploy {
-    /// Compose files, each over those before it.
+    /// Compose files; later files override earlier ones.
     pub files: Vec<TextFile>,
     /// Values of the variables that the files use.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
-    /// Profiles that are on.
+    /// Enabled profiles.
     #[serde(default)]
     pub profiles: Vec<String>,
     /// Texts of the files that `env_file:` names, by path.
@@ -35,10 +35,10 @@ pub struct Deploy {
     /// Contents of the files that `configs:` names, by path, in base64.
     #[serde(default)]
     pub config_files: BTreeMap<String, String>,
-    /// Why.
+    /// Deployment message.
     #[serde(default)]
     pub message: String,
-    /// Deploy replicas anew although nothing about them changed.
+    /// Recreate replicas even if nothing changed.
     #[serde(default)]
     pub force: bool,
 }
@@ -56,11 +56,11 @@ pub struct Plan {
     pub project: String,
     /// Each service, by name.
     pub services: Vec<PlannedService>,
-    /// What somebody should look at, with the place in the files where there is one.
+    /// Warnings, with the file position if available.
     pub warnings: Vec<String>,
-    /// Why it would not begin; empty: it would.
+    /// Reasons the deployment would be rejected; empty if it can start.
     pub refusals: Vec<String>,
-    /// In words, a line for each thing that happens.
+    /// Human-readable plan, one line per action.
     pub text: Vec<String>,
 }
 
@@ -71,13 +71,13 @@ pub struct PlannedService {
     pub name: String,
     /// `new`, `changed`, `scaled`, `unchanged`, `removed`.
     pub change: String,
-    /// What about it is another, in words: `image nginx:1 → nginx:2`.
+    /// Human-readable changes, such as `image nginx:1 → nginx:2`.
     pub changes: Vec<String>,
     /// Replicas before.
     pub replicas_before: u32,
     /// Replicas after.
     pub replicas_after: u32,
-    /// How it is updated, in words.
+    /// Human-readable update strategy.
     pub update: String,
     /// Where its replicas would run.
     pub hosts: Vec<String>,
@@ -88,17 +88,17 @@ pub struct PlannedService {
 pub struct Deployment {
     /// Its number.
     pub id: String,
-    /// Of which project.
+    /// The project name.
     pub project: String,
     /// `running`, `rolling back`, `done`, `rolled back`, `superseded`.
     pub state: String,
-    /// Why it went back.
+    /// Why it was rolled back.
     pub reason: Option<String>,
-    /// Each service of it.
+    /// The services in the deployment.
     pub services: Vec<DeployedService>,
-    /// Who wanted it.
+    /// Who started it.
     pub created_by: String,
-    /// Why.
+    /// Deployment message.
     pub message: String,
     /// RFC 3339.
     pub created_at: String,
@@ -111,9 +111,9 @@ pub struct Deployment {
 pub struct DeployedService {
     /// Its name.
     pub name: String,
-    /// The number of its release before.
+    /// The previous release number.
     pub from: Option<u32>,
-    /// The number of its release after; `null`: it is removed.
+    /// The new release number; `null` if the service is removed.
     pub to: Option<u32>,
     /// `waiting`, `done`, `failed`.
     pub state: String,
@@ -121,21 +121,21 @@ pub struct DeployedService {
     pub reason: Option<String>,
     /// What it waits for.
     pub waits_for: Option<String>,
-    /// Replicas of the new release that work.
+    /// Ready replicas of the new release.
     pub ready: u32,
-    /// Replicas that it should have.
+    /// Desired number of replicas.
     pub wanted: u32,
-    /// Replicas of the release before that still work.
+    /// Ready replicas of the previous release.
     #[serde(default)]
     pub old_ready: u32,
 }
 
-/// Answer of `GET /deployments`.
+/// Response of `GET /deployments`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentList {
-    /// The newest first.
+    /// Newest first.
     pub items: Vec<Deployment>,
-    /// For the next page: the `before` to ask with; `null`: this was the last.
+    /// The `before` value for the next page; `null` on the last page.
     pub next: Option<String>,
 }
 
@@ -146,7 +146,7 @@ pub struct Project {
     pub name: String,
     /// Its services.
     pub services: Vec<Service>,
-    /// The deployment that is under way.
+    /// The deployment in progress.
     pub deployment: Option<Deployment>,
     /// Volumes with the hosts that they are on.
     pub volumes: Vec<Volume>,
@@ -154,10 +154,10 @@ pub struct Project {
     pub created_at: String,
 }
 
-/// Answer of `GET /projects`.
+/// Response of `GET /projects`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectList {
-    /// By name.
+    /// Sorted by name.
     pub items: Vec<Project>,
 }
 
@@ -181,31 +181,32 @@ pub struct Service {
     pub project: String,
     /// Its name.
     pub name: String,
-    /// `healthy`, `running` (it has no health check), `degraded` (some replicas do not work), `failed` (none works),
-    /// `stranded` (of none its host can say), `updating`, `completed` (exited with 0), `stopped`.
+    /// `healthy`, `running` (no health check), `degraded` (some replicas are failing), `failed` (all are
+    /// failing), `stranded` (no replica's host can report), `updating`, `completed` (exited with 0) or
+    /// `stopped`.
     pub state: String,
     /// The image.
     pub image: String,
     /// The number of the release that it runs; `null`: none yet.
     pub release: Option<u32>,
-    /// Replicas that it should have.
+    /// Desired number of replicas.
     pub wanted: u32,
-    /// Replicas that work, as far as is known: none on a host that is offline, or where no container engine answers.
+    /// Replicas known to be ready. Excludes hosts that are offline or whose engine is not responding.
     pub ready: u32,
-    /// What it waits for when that is not all.
+    /// What it is waiting for, if not all replicas are ready.
     pub waits_for: Option<String>,
-    /// Ports of hosts that lead to it, as `8080/tcp → 80`.
+    /// Published ports, such as `8080/tcp → 80`.
     pub ports: Vec<String>,
-    /// Names of the volumes that its replicas share: all of them run where these are.
+    /// Volumes shared by its replicas; all replicas run on the volumes' host.
     pub volumes: Vec<String>,
     /// Its replicas.
     pub replicas: Vec<Replica>,
 }
 
-/// Answer of `GET /services`.
+/// Response of `GET /services`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceList {
-    /// By project and name.
+    /// Sorted by project and name.
     pub items: Vec<Service>,
 }
 
@@ -222,31 +223,31 @@ pub struct Replica {
     pub service: String,
     /// Its number within the service.
     pub number: u32,
-    /// `starting`, `healthy`, `running` (it has no health check), `unhealthy`, `stopped`, `completed`, `failed`, `stranded` (its host is
-    /// offline or has not connected since the server started, or no container engine answers there: the reason says which, all
-    /// else is as it was last).
+    /// `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed` or
+    /// `stranded`. A replica is stranded if its host is offline, has not connected since the server started,
+    /// or has no reachable engine; `reason` says which, and other fields keep their last known values.
     pub state: String,
-    /// Whether it is new, serves, or leaves: `starting`, `serving`, `draining`, `removing`.
+    /// Lifecycle phase: `starting`, `serving`, `draining` or `removing`.
     pub phase: String,
     /// The host's name.
     pub host: String,
-    /// Whether its host is connected: else all this is as it was last.
+    /// Whether its host is connected; if not, other fields keep their last known values.
     pub host_online: bool,
     /// The number of its release.
     pub release: u32,
-    /// The engine's id of its container.
+    /// Container ID.
     pub container: Option<String>,
     /// Its addresses within the project.
     pub addresses: Vec<String>,
-    /// How often the engine started it again.
+    /// Number of restarts by the engine.
     pub restarts: u64,
     /// When it was started, RFC 3339.
     pub started_at: Option<String>,
-    /// How it ended.
+    /// Exit code.
     pub exit_code: Option<i64>,
     /// What is wrong with it.
     pub reason: Option<String>,
-    /// What it printed last when it failed.
+    /// Its last log lines, if it failed.
     pub last_lines: Vec<String>,
 }
 
@@ -257,26 +258,26 @@ pub struct Release {
     pub number: u32,
     /// The image.
     pub image: String,
-    /// Whether it is what the service runs.
+    /// Whether this is the service's current release.
     pub current: bool,
-    /// Whether a deployment brought the service to it, and with replicas: it has worked once.
+    /// Whether it was ever deployed successfully with at least one replica.
     pub served: bool,
     /// How many replicas it has.
     pub replicas: u32,
-    /// Who made it.
+    /// Who created it.
     pub author: String,
-    /// Why.
+    /// Deployment message.
     pub message: String,
     /// RFC 3339.
     pub created_at: String,
-    /// What is another than in the release before, in words.
+    /// Human-readable changes from the previous release.
     pub changes: Vec<String>,
 }
 
-/// Answer of `GET /services/{project}/{service}/releases`.
+/// Response of `GET /services/{project}/{service}/releases`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseList {
-    /// The newest first.
+    /// Newest first.
     pub items: Vec<Release>,
 }
 
@@ -284,10 +285,10 @@ pub struct ReleaseList {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
-    /// The number of the release to go to; absent: the newest one before the current one that served.
+    /// Target release. Default: the latest successful release before the current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
-    /// Why.
+    /// Deployment message.
     #[serde(default)]
     pub message: String,
 }
@@ -296,7 +297,7 @@ pub struct Rollback {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Scale {
-    /// How many replicas.
+    /// Desired number of replicas.
     pub replicas: u32,
 }
 
@@ -305,7 +306,7 @@ pub struct Scale {
 pub struct Secret {
     /// Its name.
     pub name: String,
-    /// Counts its contents, from 1.
+    /// Content version, starting at 1.
     pub version: u32,
     /// Length of the content in bytes.
     pub size_bytes: u64,
@@ -317,10 +318,10 @@ pub struct Secret {
     pub created_at: String,
 }
 
-/// Answer of `GET /projects/{project}/secrets`.
+/// Response of `GET /projects/{project}/secrets`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretList {
-    /// By name.
+    /// Sorted by name.
     pub items: Vec<Secret>,
 }
 
@@ -328,7 +329,7 @@ pub struct SecretList {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetSecret {
-    /// The content, in base64, at most 512 KiB of it.
+    /// The content (at most 512 KiB), base64-encoded.
     pub content: String,
 }
 
@@ -341,9 +342,9 @@ impl std::fmt::Debug for SetSecret {
 /// A credential for a registry, without its password.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Registry {
-    /// Host and port as they stand in an image's name; `docker.io` for names without one.
+    /// Host and port as written in image references; `docker.io` for images without a registry.
     pub registry: String,
-    /// Who pulls.
+    /// Registry username.
     pub username: String,
     /// Who set it.
     pub created_by: String,
@@ -351,10 +352,10 @@ pub struct Registry {
     pub created_at: String,
 }
 
-/// Answer of `GET /registries`.
+/// Response of `GET /registries`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegistryList {
-    /// By registry.
+    /// Sorted by registry.
     pub items: Vec<Registry>,
 }
 
@@ -364,7 +365,7 @@ pub struct RegistryList {
 pub struct SetRegistry {
     /// Host and port.
     pub registry: String,
-    /// Who pulls.
+    /// Registry username.
     pub username: String,
     /// The password or token.
     pub password: String,
@@ -376,7 +377,7 @@ impl std::fmt::Debug for SetRegistry {
     }
 }
 
-/// A line that a replica printed.
+/// A replica's log line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// RFC 3339 with microseconds.
@@ -387,16 +388,16 @@ pub struct LogLine {
     pub host: String,
     /// `out` or `err`.
     pub stream: String,
-    /// The text; bytes that are no UTF-8 are replaced.
+    /// The text, with invalid UTF-8 replaced.
     pub text: String,
 }
 
-/// Answer of `GET /services/{project}/{service}/logs`; with `follow` each line is a JSON object of its own
+/// Response of `GET /services/{project}/{service}/logs`; with `follow`, one JSON object per line
 /// (`application/x-ndjson`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Logs {
-    /// In order of time.
+    /// In chronological order.
     pub items: Vec<LogLine>,
-    /// Hosts that could not be asked, with the reason.
+    /// Hosts that could not be queried, with the reason.
     pub missing: Vec<String>,
 }

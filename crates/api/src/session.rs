@@ -9,33 +9,33 @@ use utoipa::ToSchema;
 pub struct Login {
     /// The user's name, such as `admin`.
     pub username: String,
-    /// The password in clear; it is only compared.
+    /// The plaintext password; used only for verification.
     pub password: String,
-    /// Whether the answer shall hold a bearer token (for the CLI) beside the cookie.
+    /// Whether to return a bearer token (for the CLI).
     #[serde(default)]
     pub want_token: bool,
 }
 
-/// Answer of `POST` and `GET /session`.
+/// Response of `POST` and `GET /session`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Session {
     /// Who is logged in.
     pub user: User,
-    /// What a write with a cookie sends as `x-csrf-token`.
+    /// The `x-csrf-token` value for cookie-authenticated writes.
     pub csrf: String,
-    /// When the session ends, RFC 3339.
+    /// When the session expires, RFC 3339.
     pub expires_at: String,
-    /// The bearer token, only in the answer to a login that asked for it.
+    /// The bearer token; returned only by a login that requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
 }
 
-/// A person who may log in.
+/// A user who can log in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct User {
-    /// The name that they log in with.
+    /// Username.
     pub name: String,
-    /// What they may do: `viewer`, `operator` or `admin`.
+    /// Role: `viewer`, `operator` or `admin`.
     pub role: String,
 }
 
@@ -43,9 +43,9 @@ pub struct User {
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PasswordChange {
-    /// The password that is in force.
+    /// The current password.
     pub current: String,
-    /// The one that shall be: at least 12 characters, at most 1,024 bytes.
+    /// The new password: at least 12 characters, at most 1,024 bytes.
     pub new: String,
 }
 

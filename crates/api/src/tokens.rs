@@ -3,18 +3,18 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// An enrolment token as it is listed.
+/// An enrolment token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Token {
     /// Its id, shown in lists and used to revoke it.
     pub id: String,
-    /// What the operator called it.
+    /// Label chosen by the operator.
     pub label: String,
     /// RFC 3339.
     pub created_at: String,
-    /// After this moment it enrols nobody new; agents that it enrolled stay. `null`: never.
+    /// When it stops enrolling new agents; enrolled agents are unaffected. `null`: never.
     pub expires_at: Option<String>,
-    /// Since this moment it is worth nothing. `null`: not revoked.
+    /// Revocation time; `null` if not revoked.
     pub revoked_at: Option<String>,
     /// The last time that an agent was enrolled with it.
     pub last_used_at: Option<String>,
@@ -22,7 +22,7 @@ pub struct Token {
     pub agents: u64,
 }
 
-/// Answer of `GET /tokens`.
+/// Response of `GET /tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenList {
     /// Every token, newest first.
@@ -35,18 +35,18 @@ pub struct TokenList {
 pub struct NewToken {
     /// 1 to 100 characters.
     pub label: String,
-    /// Seconds until it closes for new agents. Absent or `null`: never.
+    /// Seconds until it stops enrolling new agents. Omitted or `null`: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_seconds: Option<u64>,
 }
 
-/// Answer of `POST /tokens`.
+/// Response of `POST /tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
-    /// The token as it will be listed.
+    /// The token's metadata.
     #[serde(flatten)]
     pub item: Token,
-    /// Its text. It is not stored and cannot be shown again.
+    /// The secret. It is not stored and cannot be shown again.
     pub token: String,
 }
 

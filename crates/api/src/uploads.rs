@@ -13,12 +13,12 @@ use crate::services::{Deploy, TextFile};
 #[schema(as = Deploy)]
 #[non_exhaustive]
 pub struct DeployRequest {
-    /// Compose files, each over those before it.
+    /// Compose files; later files override earlier ones.
     pub files: Vec<TextFile>,
     /// Values of the variables that the files use.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
-    /// Profiles that are on.
+    /// Enabled profiles.
     #[serde(default)]
     pub profiles: Vec<String>,
     /// Texts of the files that `env_file:` names, by path.
@@ -30,10 +30,10 @@ pub struct DeployRequest {
     /// Contents of the files that `configs:` names, by path, in base64.
     #[serde(default)]
     pub config_files: BTreeMap<String, String>,
-    /// Why.
+    /// Deployment message.
     #[serde(default)]
     pub message: String,
-    /// Deploy replicas anew although nothing about them changed.
+    /// Recreate replicas even if nothing changed.
     #[serde(default)]
     pub force: bool,
     /// Content of relative bind mounts, by path such as `./nginx.conf`. A path without an entry is a persistent
@@ -84,7 +84,7 @@ pub struct Upload {
     pub text_file: bool,
 }
 
-/// Body and answer of `POST /blobs/missing`.
+/// Body and response of `POST /blobs/missing`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlobList {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A user as administrators see it.
+/// A user account.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Account {
     /// The name to sign in with.
@@ -12,14 +12,14 @@ pub struct Account {
     pub role: String,
     /// RFC 3339.
     pub created_at: String,
-    /// Whether the user may not sign in; the user's API tokens do not work either.
+    /// Whether the account and its API tokens are disabled.
     pub disabled: bool,
-    /// A password that was made for the user, only in the answer that made it.
+    /// The generated password; returned only once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 
-/// Answer of `GET /users`.
+/// Response of `GET /users`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountList {
     /// Every user by name.
@@ -34,33 +34,33 @@ pub struct NewAccount {
     pub name: String,
     /// `viewer`, `operator` or `admin`.
     pub role: String,
-    /// At least 12 characters; one is made when it is absent.
+    /// At least 12 characters; generated if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 
-/// Body of `PATCH /users/{name}`; what is absent stays.
+/// Body of `PATCH /users/{name}`. Omitted fields are unchanged.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccountChange {
     /// `viewer`, `operator` or `admin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// Whether the user may not sign in. The sessions of one who is disabled end.
+    /// Whether the account is disabled. Disabling it revokes its sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disabled: Option<bool>,
-    /// Another password; the user's sessions end.
+    /// A new password; revokes the user's sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<NewPassword>,
 }
 
-/// A password that someone else is given.
+/// A new password for another user.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum NewPassword {
-    /// `true`: one is made, and is in the answer.
+    /// `true` generates a password and returns it in the response.
     Make(bool),
-    /// This one.
+    /// The password to set.
     Is(String),
 }
 

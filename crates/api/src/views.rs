@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Answer of `GET /views`.
+/// Response of `GET /views`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ViewList {
     /// Every view, by name.
@@ -15,13 +15,13 @@ pub struct ViewList {
 pub struct View {
     /// Its id.
     pub id: String,
-    /// Its name; no two have the same.
+    /// Unique name.
     pub name: String,
-    /// What it shows.
+    /// The saved query.
     pub query: ViewQuery,
-    /// Who made it.
+    /// Who created it.
     pub created_by: String,
-    /// When, RFC 3339.
+    /// RFC 3339 timestamp.
     pub created_at: String,
 }
 
@@ -31,7 +31,7 @@ pub struct View {
 pub struct NewView {
     /// 1 to 100 characters.
     pub name: String,
-    /// What it shows.
+    /// The saved query.
     pub query: ViewQuery,
 }
 
@@ -57,10 +57,10 @@ pub struct ViewQuery {
     /// Name of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<String>,
-    /// Order.
+    /// Sort order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sort: Option<String>,
-    /// The columns that the console shows, by its ids for them, at most 32; empty: those that it shows at first.
+    /// Console column IDs, at most 32; empty for the default columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
 }

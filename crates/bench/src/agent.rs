@@ -78,7 +78,7 @@ impl Agent {
             }
             match self.frame().await {
                 Ok(None) => {}
-                Ok(Some(_)) => return anyhow::anyhow!("the server sent a message that answers nothing"),
+                Ok(Some(_)) => return anyhow::anyhow!("the server sent an unsolicited message"),
                 Err(error) => return error,
             }
         }
@@ -172,7 +172,7 @@ impl Agent {
             let (length, start) = match (second, unread) {
                 (126, [_, _, a, b, ..]) => (usize::from(u16::from_be_bytes([*a, *b])), 4),
                 (126, _) => return Ok(None),
-                (127, _) => bail!("the server sent an answer of more than 64 KiB"),
+                (127, _) => bail!("the response exceeds 64 KiB"),
                 (short, _) => (usize::from(short), 2),
             };
             let Some(payload) = unread.get(start..start + length) else { return Ok(None) };
@@ -200,7 +200,7 @@ impl Agent {
                 self.inbox.consume(end + 4);
                 return Ok(text);
             }
-            ensure!(unread.len() < ANSWER_LIMIT, "the server's header does not end");
+            ensure!(unread.len() < ANSWER_LIMIT, "unterminated response header");
             self.inbox.fill(&mut self.stream).await?;
         }
     }
@@ -214,8 +214,8 @@ impl Agent {
                 name.eq_ignore_ascii_case(wanted).then(|| value.trim())
             })
         };
-        let length: usize = value("content-length").context("the answer has no Content-Length")?.parse()?;
-        ensure!(length <= ANSWER_LIMIT, "the server sent an answer of {length} bytes");
+        let length: usize = value("content-length").context("the response has no Content-Length")?.parse()?;
+        ensure!(length <= ANSWER_LIMIT, "the server sent a response of {length} bytes");
         let packed = value("content-encoding") == Some("gzip");
         while self.inbox.unread().len() < length {
             self.inbox.fill(&mut self.stream).await?;

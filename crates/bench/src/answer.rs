@@ -5,16 +5,16 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Wrong {
     /// The protobuf does not add up.
-    #[error("the answer is not a ServerToAgent")]
+    #[error("the response is not a ServerToAgent")]
     Malformed,
     /// A server that mixes up its agents.
-    #[error("the answer carries another agent's uid, or none")]
+    #[error("the response has a missing or wrong instance_uid")]
     Uid,
     /// `error_response` is set: the message was not processed.
     #[error("the server refused the message: {0}")]
     Refused(String),
     /// The server lost what it was told: a message was dropped or overtaken.
-    #[error("the server asks for the full state again")]
+    #[error("the server requested the full state again")]
     AskedAgain,
     /// A HTTP status other than 200.
     #[error("the server answered with HTTP status {0}")]

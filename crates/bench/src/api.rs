@@ -42,7 +42,7 @@ pub(super) struct Asking(JoinHandle<anyhow::Result<Latency>>);
 impl Asking {
     /// Waits for the last answer.
     pub(super) fn join(self) -> anyhow::Result<Latency> {
-        self.0.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the thread that asks the API has panicked")))
+        self.0.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the API client thread panicked")))
     }
 }
 
@@ -89,7 +89,7 @@ impl Api {
             times.push(start.elapsed());
             tokio::time::sleep(PAUSE).await;
         }
-        Latency::of(times).context("the API was never asked")
+        Latency::of(times).context("no API requests were made")
     }
 }
 
@@ -166,18 +166,14 @@ impl Connection {
             .find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
         let nothing = header.get(9..12) == Some("204");
         let length = length.or(nothing.then_some(0));
-        let length = length.with_context(|| format!("{path} is answered without a Content-Length"))?;
+        let length = length.with_context(|| format!("{path} returned no Content-Length"))?;
         while self.inbox.unread().len() < length {
             self.inbox.fill(&mut self.stream).await?;
         }
         let answer = self.inbox.unread()[..length].to_vec();
         self.inbox.consume(length);
         let status = header.get(9..12).unwrap_or("???");
-        ensure!(
-            status.starts_with("20"),
-            "{path} is answered with {status}: {}",
-            String::from_utf8_lossy(&answer)
-        );
+        ensure!(status.starts_with("20"), "{path} returned {status}: {}", String::from_utf8_lossy(&answer));
         Ok(answer)
     }
 }

@@ -99,7 +99,7 @@ impl Step {
 fn finish(child: Child) -> anyhow::Result<Figures> {
     let output = child.wait_with_output()?;
     ensure!(output.status.success(), "the load generator failed");
-    serde_json::from_slice(&output.stdout).context("the load generator printed no figures")
+    serde_json::from_slice(&output.stdout).context("the load generator printed no results")
 }
 
 /// The closed loops, in the order in which they run.
@@ -109,7 +109,7 @@ const CLOSED: [Mode; 5] = [Mode::Status, Mode::Heartbeat, Mode::Http, Mode::Http
 pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
     ensure!(
         args.yardstick.exists(),
-        "there is no yardstick at {}: `interop/build bench` makes it (needs Go)",
+        "no baseline server at {}; build it with `interop/build bench` (needs Go)",
         args.yardstick.display()
     );
     let program = args.program.clone().map_or_else(std::env::current_exe, Ok)?;
@@ -130,7 +130,7 @@ pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
     for (name, figures) in outcomes.iter().flat_map(Outcome::named) {
         ensure!(
             figures.errors == 0,
-            "{name}: {} answers were wrong or missing, the first: {}",
+            "{name}: {} responses were invalid or missing; first: {}",
             figures.errors,
             figures.first_error.as_deref().unwrap_or("unknown")
         );

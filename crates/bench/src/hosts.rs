@@ -236,7 +236,7 @@ impl Bench {
         for number in 0..count {
             let name = format!("{name}-{number:04}");
             let made = api.call("POST", "/api/v1/join-tokens", json!({ "host_name": name })).await?;
-            let token = made["token"].as_str().context("a join token without its text")?;
+            let token = made["token"].as_str().context("the join token response has no secret")?;
             tokens.push((name, token.to_owned()));
         }
         Ok(tokens)
@@ -290,7 +290,7 @@ async fn wait_for(what: &str, count: &AtomicU64, goal: u64) -> anyhow::Result<()
         if now >= goal {
             return Ok(());
         }
-        ensure!(Instant::now() < end, "hosts know of {now} {what}, {goal} are expected");
+        ensure!(Instant::now() < end, "hosts received {now} {what}, expected {goal}");
         sleep(LOOK).await;
     }
 }

@@ -73,7 +73,7 @@ pub(super) async fn run(
             connection.request(question.method, question.path, &body).await?;
             times.push(start.elapsed());
         }
-        let latency = Latency::of(times).context("a question was never asked")?;
+        let latency = Latency::of(times).context("a query was never run")?;
         answers.push((question.name.to_owned(), latency));
     }
     Ok(answers)

@@ -135,7 +135,7 @@ fn load(args: LoadArgs) -> anyhow::Result<()> {
     // With --json the reader decides.
     match &figures.first_error {
         Some(first) if !args.json => {
-            anyhow::bail!("{} answers were wrong or missing, the first: {first}", figures.errors)
+            anyhow::bail!("{} responses were invalid or missing; first: {first}", figures.errors)
         }
         _ => Ok(()),
     }
@@ -158,7 +158,7 @@ async fn measured(args: &LoadArgs) -> anyhow::Result<Figures> {
             (target, Some(server.pid()), api)
         }
         (None, url) => {
-            let url = url.as_deref().context("no server to put the load on")?;
+            let url = url.as_deref().context("no target server")?;
             let target = Target::new(url, args.token.as_deref(), args.ca_file.as_deref(), args.yes)?;
             let api = match (&args.api_url, &args.api_password) {
                 (Some(console), Some(password)) => {

@@ -30,7 +30,7 @@ impl Limits {
     pub(super) fn table(&self, title: &str, quick: bool) -> String {
         let mut text = format!("{}\n\n", machine());
         if quick {
-            text.push_str("A quick run: the figures mean nothing.\n\n");
+            text.push_str("Quick run: the results are not meaningful.\n\n");
         }
         text.push_str(&format!("| {title} | figure | limit | |\n|---|--:|--:|---|\n"));
         self.0.iter().for_each(|limit| text.push_str(&limit.line()));

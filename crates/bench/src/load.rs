@@ -68,7 +68,7 @@ impl Counts {
 }
 
 async fn patient<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    timeout(PATIENCE, work).await.context("the server did not answer in time")?
+    timeout(PATIENCE, work).await.context("timed out waiting for the server")?
 }
 
 /// Brings up `count` agents, each with its full report answered. Any failure ends the run: a load on fewer agents

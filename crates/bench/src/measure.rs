@@ -236,7 +236,7 @@ impl Plan {
     }
 
     async fn inventory(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
-        let api = self.api.clone().context("the server's API must be known (--api-url)")?;
+        let api = self.api.clone().context("--api-url is required")?;
         let window = Window::open(self)?;
         let answers = inventory::run(&self.target, api, self.agents, counts).await?;
         Ok(Figures { answers, ..window.close(self, counts).await? })

@@ -55,7 +55,7 @@ pub(super) struct Process {
 impl Process {
     /// Fails if there is no such process.
     pub(super) fn new(pid: u32) -> anyhow::Result<Self> {
-        let pid = i32::try_from(pid).context("a process id this large does not exist")?;
+        let pid = i32::try_from(pid).context("process ID out of range")?;
         let clock = nix::time::clock_getcpuclockid(Pid::from_raw(pid))
             .with_context(|| format!("process {pid} cannot be measured"))?;
         Ok(Self { pid, clock })
@@ -64,7 +64,7 @@ impl Process {
     /// User and system time of all its threads, also of those that have ended. The kernel's own clock of the process:
     /// nanoseconds, where `/proc/PID/stat` counts in hundredths of a second.
     pub(super) fn cpu(&self) -> anyhow::Result<Duration> {
-        Ok(self.clock.now().with_context(|| format!("process {} has ended", self.pid))?.into())
+        Ok(self.clock.now().with_context(|| format!("process {} has exited", self.pid))?.into())
     }
 
     /// The part of [`Process::cpu`] spent in the kernel, in per cent, since the process began; to the tick.
@@ -93,7 +93,7 @@ impl Process {
         let line = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
-            .context("no VmRSS, has the server ended?")?;
+            .context("no VmRSS; the server may have exited")?;
         let kib: u64 = line.trim().trim_end_matches("kB").trim().parse()?;
         Ok(kib * 1024)
     }
@@ -146,8 +146,8 @@ pub(super) fn reserve_descriptors(connections: usize) -> anyhow::Result<()> {
     let wanted = connections as u64 + OWN;
     anyhow::ensure!(
         wanted <= hard,
-        "{connections} connections need {wanted} open files, this process may have {hard} (ulimit -Hn): \
-         use at most {} agents here, or start `muster bench` several times with fewer",
+        "{connections} connections need {wanted} open files, but the limit is {hard} (ulimit -Hn); use at \
+         most {} agents, or split them across several `muster bench` processes",
         hard.saturating_sub(OWN)
     );
     if soft < wanted {

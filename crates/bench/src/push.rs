@@ -45,7 +45,7 @@ impl Pusher {
                 Ok(Self::Muster(Box::new(operator)))
             }
             (None, None) => {
-                anyhow::bail!("to push, the server's API must be known (--api-url), or --push-url")
+                anyhow::bail!("pushing requires --api-url or --push-url")
             }
         }
     }
@@ -79,7 +79,7 @@ impl Pusher {
             if seen["config"]["in_sync"] == agents && seen["rollouts"].as_array().is_some_and(Vec::is_empty) {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "not all is stored: {}", seen["config"]);
+            ensure!(Instant::now() < end, "not all statuses were stored: {}", seen["config"]);
             sleep(LOOK_STORED).await;
         }
     }

@@ -53,8 +53,7 @@ impl Server {
         }
         let mut server = Self::start(command, folder)?;
         let text = server.wait_for(|_| fs::read_to_string(&ready).ok())?;
-        let ready: Ready =
-            serde_json::from_str(&text).context("the ready file is not what this program writes")?;
+        let ready: Ready = serde_json::from_str(&text).context("invalid ready file")?;
         server.opamp = ready.opamp;
         server.token = ready.enrolment_token;
         server.ca = ready.ca_file;
@@ -124,7 +123,7 @@ impl Server {
                 return Ok(text);
             }
             if let Some(status) = self.child.try_wait()? {
-                bail!("the server ended at once ({status}): {log}");
+                bail!("the server exited at startup ({status}): {log}");
             }
             if Instant::now() > end {
                 bail!("the server was not ready after {} s: {log}", START_LIMIT.as_secs());
@@ -149,6 +148,6 @@ fn temporary_folder() -> anyhow::Result<PathBuf> {
     fs::DirBuilder::new()
         .mode(0o700)
         .create(&folder)
-        .with_context(|| format!("cannot make {}", folder.display()))?;
+        .with_context(|| format!("cannot create {}", folder.display()))?;
     Ok(folder)
 }

@@ -20,8 +20,8 @@ pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
     ));
     if let (Some(cpu), Some(in_window)) = (figures.server_cpu, figures.server_cpu_in_window) {
         lines.push(format!(
-            "server: {cpu:.3} s of processor time ({:.0} % in the kernel), of it {in_window:.3} s under load \
-             ({:.0} % of a core); client {:.3} s ({:.0} % of a core)",
+            "server: {cpu:.3} s CPU time ({:.0} % system), including {in_window:.3} s under load ({:.0} % \
+             of a core); client {:.3} s ({:.0} % of a core)",
             figures.server_kernel_share.unwrap_or_default() * 100.0,
             in_window / figures.window * 100.0,
             figures.client_cpu,
@@ -45,7 +45,7 @@ pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
     }
     if let Some(api) = figures.api {
         lines.push(format!(
-            "API meanwhile: p50 {:.1} ms, p99 {:.1} ms, worst {:.1} ms of {} requests",
+            "API under load: p50 {:.1} ms, p99 {:.1} ms, max {:.1} ms over {} requests",
             api.p50, api.p99, api.worst, api.requests
         ));
     }
@@ -65,9 +65,7 @@ impl Outcome {
     /// Each run with a name for it.
     pub(super) fn named(&self) -> impl Iterator<Item = (String, &Figures)> {
         let ours = self.ours.iter().map(|figures| (format!("{:?} on muster", self.mode), figures));
-        ours.chain(
-            self.yardstick.iter().map(|figures| (format!("{:?} on the yardstick", self.mode), figures)),
-        )
+        ours.chain(self.yardstick.iter().map(|figures| (format!("{:?} on the baseline", self.mode), figures)))
     }
 }
 
@@ -150,7 +148,7 @@ pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool) -> Stri
     let mut text = format!("{}\n\n", machine());
     text.push_str(&format!("Medians of {rounds} paired round{}.", if rounds == 1 { "" } else { "s" }));
     if quick {
-        text.push_str(" A quick run: the figures mean nothing.");
+        text.push_str(" Quick run: the results are not meaningful.");
     }
     text.push_str(
         "\n\n| load | muster | opamp-go | ratio | goal | | CPU muster / client | CPU opamp-go / client |\n",
@@ -276,7 +274,7 @@ pub(super) fn machine() -> String {
     format!(
         "{}, {cores} cores of {}, Linux {}",
         time::OffsetDateTime::now_utc().date(),
-        model.unwrap_or_else(|| "an unknown processor".into()),
+        model.unwrap_or_else(|| "unknown CPU".into()),
         kernel.trim()
     )
 }

@@ -41,30 +41,31 @@ impl Target {
         ca: Option<&Path>,
         permitted: bool,
     ) -> anyhow::Result<Self> {
-        let url = url::Url::parse(url).with_context(|| format!("{:?} is no URL", api::without_user(url)))?;
+        let url =
+            url::Url::parse(url).with_context(|| format!("invalid URL {:?}", api::without_user(url)))?;
         let secure = match url.scheme() {
             "http" | "ws" => false,
             "https" | "wss" => true,
-            other => bail!("the URL's scheme is {other}, it must be http, https, ws or wss"),
+            other => bail!("unsupported URL scheme {other}; use http, https, ws or wss"),
         };
-        let host = url.host_str().context("the URL names no host")?.trim_matches(['[', ']']).to_owned();
+        let host = url.host_str().context("the URL has no host")?.trim_matches(['[', ']']).to_owned();
         let port = url.port().unwrap_or(if secure { 443 } else { 80 });
         let address = (host.as_str(), port)
             .to_socket_addrs()
-            .with_context(|| format!("the name {host} cannot be resolved"))?
+            .with_context(|| format!("cannot resolve {host}"))?
             .next()
-            .with_context(|| format!("the name {host} has no address"))?;
+            .with_context(|| format!("no address found for {host}"))?;
         ensure!(
             permitted || address.ip().is_loopback(),
-            "{address} is not on this machine. This is a load generator: aim it only at a server of your own, \
-             and say so with --yes"
+            "{address} is not on this machine. Run this load generator only against your own server, and \
+             confirm with --yes"
         );
         let tls = if secure { Some((connector(ca)?, ServerName::try_from(host.clone())?)) } else { None };
         let mut headers = format!("Host: {host}:{port}\r\n");
         if let Some(token) = token {
             ensure!(
                 token.bytes().all(|byte| byte.is_ascii_graphic()),
-                "the token holds characters that no header may hold"
+                "the token contains characters that are invalid in an HTTP header"
             );
             headers.push_str(&format!("Authorization: Bearer {token}\r\n"));
         }
@@ -110,7 +111,7 @@ impl Target {
 }
 
 fn connector(ca: Option<&Path>) -> anyhow::Result<tokio_rustls::TlsConnector> {
-    let ca = ca.context("for https give the authority's certificate with --ca-file")?;
+    let ca = ca.context("https requires the CA certificate; pass --ca-file")?;
     let mut roots = rustls::RootCertStore::empty();
     for certificate in
         CertificateDer::pem_file_iter(ca).with_context(|| format!("cannot read {}", ca.display()))?

@@ -163,7 +163,7 @@ impl Used {
                         );
                     }
                     None if *is_required => {
-                        problems.error(at, format!("there is no service {}", shown(name)));
+                        problems.error(at, format!("undefined service {}", shown(name)));
                     }
                     Some(false) | None => {}
                 }
@@ -231,7 +231,7 @@ fn colliding_ports(services: &[&Read], problems: &mut Problems<'_>) {
             if let Some((other, _)) = others.iter().find(collides) {
                 let of = if other.name == read.name { "this service".to_owned() } else { shown(&other.name) };
                 problems
-                    .error(at, format!("port {}/{} of the host is taken by {of}", port.host, port.protocol));
+                    .error(at, format!("host port {}/{} is already used by {of}", port.host, port.protocol));
                 // One error is enough for a range.
                 break;
             }
@@ -250,12 +250,12 @@ fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
             let Some(at) = at else { continue };
             match &other.spec.container.health {
                 Some(health) if health.check == model::service::Check::None => {
-                    problems.error(&at, format!("the check of {} is switched off", shown(&other.name)));
+                    problems.error(&at, format!("the health check of {} is disabled", shown(&other.name)));
                 }
                 Some(_) => {}
                 None => {
                     let text =
-                        "has no healthcheck here; unless its image has one it counts as healthy when it runs";
+                        "has no healthcheck; unless its image defines one, it counts as healthy once running";
                     problems.warn(&at, format!("{} {text}", shown(&other.name)));
                 }
             }
@@ -267,7 +267,7 @@ fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
 pub(super) fn container_name(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
     let Some(value) = at.get("container_name").filter(|value| !value.is_null()) else { return };
     if let Some((2.., _)) = draft.replicas {
-        problems.error(&value, "several replicas cannot have one name; leave it out");
+        problems.error(&value, "several replicas cannot share a container name; remove it");
     }
 }
 
@@ -286,6 +286,6 @@ pub(super) fn limits(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
         |reserved: Option<u64>, limit: Option<u64>| matches!((reserved, limit), (Some(a), Some(b)) if a > b);
     if above(reserve.memory_bytes, resources.memory_bytes) || above(reserve.cpu_millis, resources.cpu_millis)
     {
-        problems.error(at, "more is reserved than the limit allows");
+        problems.error(at, "the reservation exceeds the limit");
     }
 }

@@ -150,9 +150,7 @@ fn restart_policy(at: &At, problems: &mut Problems<'_>) -> Restart {
                 }
             },
             "max_attempts" => max_retries = value.small(1000, problems).map(|number| (number, value)),
-            "delay" | "window" => {
-                problems.warn(&value, "the engine waits longer after each restart by itself")
-            }
+            "delay" | "window" => problems.warn(&value, "the engine applies its own restart backoff"),
             _ => unsupported(&value, &key, &[], &["condition", "max_attempts", "delay", "window"], problems),
         }
     }
@@ -161,7 +159,7 @@ fn restart_policy(at: &At, problems: &mut Problems<'_>) -> Restart {
             Restart::OnFailure { max_retries: (number > 0).then_some(number) }
         }
         (Restart::Always, Some((_, at))) => {
-            problems.warn(&at, "counts only with condition: on-failure");
+            problems.warn(&at, "only applies with condition: on-failure");
             policy
         }
         (policy, _) => policy,
@@ -176,7 +174,10 @@ fn update_config(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
                 Some("start-first") => draft.order = Some(Order::StartFirst),
                 Some("stop-first") => draft.order = Some(Order::StopFirst),
                 Some(other) => {
-                    problems.error(&value, format!("{} is neither start-first nor stop-first", shown(other)));
+                    problems.error(
+                        &value,
+                        format!("invalid order {}; use start-first or stop-first", shown(other)),
+                    );
                 }
                 None => {}
             },
@@ -206,8 +207,7 @@ pub(super) fn depends_on(at: &At, draft: &mut Draft, problems: &mut Problems<'_>
                 "required" => is_required = value.boolean(problems).unwrap_or(true),
                 "restart" if value.is_off() => {}
                 "restart" => {
-                    problems
-                        .warn(&value, "a service is not restarted when one that it depends on is updated");
+                    problems.warn(&value, "a service is not restarted when a dependency is updated");
                 }
                 _ => unsupported(&value, &key, &[], &["condition", "required", "restart"], problems),
             }

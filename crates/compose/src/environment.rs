@@ -76,7 +76,7 @@ pub(super) fn read(
             Some(value) => drop(own.insert(name, value)),
             // As in Compose: a name alone passes a variable on, and takes it away when there is none.
             None => {
-                problems.warn(&item, format!("the variable {name} is not set and is left out"));
+                problems.warn(&item, format!("the variable {name} is not set and is omitted"));
                 own.remove(&name);
                 unset.push(name);
             }
@@ -200,8 +200,7 @@ fn spend(bytes: usize, at: &At, context: &Context<'_>, problems: &mut Problems<'
     let spent = context.spent.get().saturating_add(bytes);
     context.spent.set(spent);
     if spent > MAX_EXPANDED {
-        problems
-            .error(at, format!("the variables of all services have more than {} MiB", MAX_EXPANDED >> 20));
+        problems.error(at, format!("the variables of all services exceed {} MiB", MAX_EXPANDED >> 20));
     }
     spent <= MAX_EXPANDED
 }
@@ -218,14 +217,14 @@ fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
             "format" => match value.text(problems)?.as_str() {
                 "raw" => file.format = Format::Raw,
                 other => {
-                    problems.error(&value, format!("the format {} is not known; only raw", shown(other)))
+                    problems.error(&value, format!("unknown format {}; only raw is supported", shown(other)))
                 }
             },
             _ => unsupported(&value, &key, &[], &["path", "required", "format"], problems),
         }
     }
     if file.path.is_empty() {
-        problems.error(item, "names no file");
+        problems.error(item, "missing file path");
         return None;
     }
     Some(file)

@@ -35,7 +35,7 @@ pub(super) fn resolve(
     for entry in services.entries() {
         entries.push(Entry { value: resolver.service(&file, &entry.key, problems)?, ..entry.clone() });
         if resolver.loader.extended_nodes > MAX_NODES {
-            problems.error_of_all("the services become too large when extends is followed");
+            problems.error_of_all("the services are too large after resolving extends");
             return None;
         }
     }

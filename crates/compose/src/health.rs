@@ -73,7 +73,7 @@ pub(super) fn from_agent(at: &At, problems: &mut Problems<'_>) -> Option<Health>
         }
     }
     if at.get("http").is_none() && at.get("tcp").is_none() {
-        problems.error(at, "has neither http: nor tcp:");
+        problems.error(at, "requires http: or tcp:");
     }
     Some(Health { check: check?, ..times })
 }
@@ -153,7 +153,7 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
         }
     }
     if port.is_none() && at.get("port").is_none() {
-        problems.error(at, "has no port: the container's port to check");
+        problems.error(at, "missing port; set the container port to check");
     }
     Some(Check::Http { port: port?, path, host_header, headers, expect })
 }
@@ -187,7 +187,7 @@ fn tcp(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
         }
     }
     if port.is_none() && at.get("port").is_none() {
-        problems.error(at, "has no port: the container's port to check");
+        problems.error(at, "missing port; set the container port to check");
     }
     Some(Check::Tcp { port: port? })
 }

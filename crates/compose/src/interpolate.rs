@@ -109,7 +109,7 @@ impl Replacing<'_> {
 }
 
 fn too_long() -> String {
-    format!("variables make more than {} bytes of text", super::MAX_EXPANDED)
+    format!("interpolation produces more than {} bytes of text", super::MAX_EXPANDED)
 }
 
 /// The next part of a text and what follows it; `None` at its end.
@@ -140,7 +140,7 @@ fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
     let (inner, after) = (&text[2..end], &text[end + 1..]);
     let (name, operation) = name(inner);
     if name.is_empty() {
-        return Err(format!("{} names no variable; write $$ for a dollar", start(text)));
+        return Err(format!("{} has no variable name; write $$ for a literal dollar sign", start(text)));
     }
     let (also_empty, plain) = match operation.strip_prefix(':') {
         Some(plain) => (true, plain),
@@ -193,7 +193,7 @@ fn name(text: &str) -> (&str, &str) {
 
 fn checked(name: &str) -> Result<&str, String> {
     if name.len() > MAX_NAME {
-        return Err(format!("the name of a variable has more than {MAX_NAME} characters"));
+        return Err(format!("a variable name exceeds {MAX_NAME} characters"));
     }
     Ok(name)
 }
@@ -281,7 +281,7 @@ mod tests {
     fn what_is_no_variable_is_refused() {
         let error = |text: &str| tried(text).unwrap_err();
         assert_eq!(error("${A"), "\"${A\" has no closing brace");
-        assert_eq!(error("${}"), "\"${}\" names no variable; write $$ for a dollar");
+        assert_eq!(error("${}"), "\"${}\" has no variable name; write $$ for a literal dollar sign");
         for text in ["${A b}", "${A!x}", "${A:}", "${A:x}", "${A.b}", "${Aö}"] {
             assert!(error(text).contains("after the name comes one of"), "{text}");
         }

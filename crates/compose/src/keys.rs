@@ -41,20 +41,17 @@ pub(super) const TOP: Table =
 
 /// Keys of `deploy:`.
 pub(super) const DEPLOY: Table = &[
-    ("endpoint_mode", Harmless("a name leads to the replicas themselves, one after another")),
-    ("labels", Harmless("labels of a service are not kept; labels: beside it go to the containers")),
-    (
-        "rollback_config",
-        Harmless("a failed update leaves the old replicas as they are, so that nothing is rolled back"),
-    ),
+    ("endpoint_mode", Harmless("service names always resolve to replica addresses (DNS round robin)")),
+    ("labels", Harmless("service labels are not stored; use the service's labels: for container labels")),
+    ("rollback_config", Harmless("a failed update keeps the old replicas, so there is nothing to roll back")),
 ];
 
 /// Keys of `deploy.update_config:`.
 pub(super) const UPDATE: Table = &[
-    ("delay", Harmless("the next replica follows when the one before is ready")),
-    ("failure_action", Harmless("a failed update always ends, and the old replicas stay")),
-    ("max_failure_ratio", Harmless("the first replica that fails ends the update")),
-    ("monitor", Harmless("a replica is watched until it is ready; x-muster.deadline says how long")),
+    ("delay", Harmless("each replica is updated as soon as the previous one is ready")),
+    ("failure_action", Harmless("a failed update always stops and keeps the old replicas")),
+    ("max_failure_ratio", Harmless("the update stops at the first failed replica")),
+    ("monitor", Harmless("a replica is monitored until it is ready; set the timeout with x-muster.deadline")),
     ("parallelism", Harmless("replicas are updated one at a time")),
 ];
 
@@ -86,7 +83,7 @@ pub(super) const ATTACHMENT: Table = &[
     ("ipv6_address", Harmless(IPV4_ONLY)),
     ("link_local_ips", Harmless("ignored: link-local addresses are not assigned")),
     ("mac_address", Harmless(MAC_ADDRESS)),
-    ("priority", Harmless("networks are joined all at once")),
+    ("priority", Harmless("all networks are attached at once")),
 ];
 
 /// Keys of a volume at the top.
@@ -94,10 +91,10 @@ pub(super) const VOLUME: Table = &[("labels", Harmless("ignored: volumes have no
 
 /// Keys of a secret or configuration at the top, beside what says where it is.
 pub(super) const FILE: Table = &[
-    ("driver", Refused("is for Swarm; give file: or set the secret with muster secrets set")),
-    ("driver_opts", Refused("is for Swarm; leave it out")),
-    ("labels", Harmless("labels are not kept")),
-    ("template_driver", Refused("is for Swarm; leave it out")),
+    ("driver", Refused("only applies to Swarm; use file: or set the secret with muster secrets set")),
+    ("driver_opts", Refused("only applies to Swarm; remove it")),
+    ("labels", Harmless("labels are not stored")),
+    ("template_driver", Refused("only applies to Swarm; remove it")),
 ];
 
 /// Keys of a port's long form.

@@ -44,7 +44,7 @@ impl Mounts {
     /// As in Compose, the last mount for a target wins.
     fn insert(&mut self, at: &At, target: &str, mounted: Mounted, problems: &mut Problems<'_>) {
         match values::absolute_path(target) {
-            Ok(target) if target == "/" => problems.error(at, "cannot be mounted over the whole container"),
+            Ok(target) if target == "/" => problems.error(at, "cannot be mounted at the container root"),
             Ok(target) => {
                 if let Some((_, earlier)) = self.targets.insert(target, (mounted, at.clone())) {
                     problems.warn(&earlier, "ignored: a later mount has the same target");
@@ -163,7 +163,7 @@ fn long(item: &At, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Pr
         }
     }
     match kind.as_deref() {
-        _ if words.target.is_empty() => problems.error(item, "has no target: the path in the container"),
+        _ if words.target.is_empty() => problems.error(item, "missing target; set the path in the container"),
         Some("bind") => host_path(item, words, context, mounts, problems),
         Some("volume") => volume(item, words, mounts, problems),
         Some("tmpfs") => {
@@ -175,12 +175,9 @@ fn long(item: &At, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Pr
             );
         }
         Some(other) => {
-            problems.error(
-                item,
-                format!("the type {} is not supported; volume, tmpfs and bind are", shown(other)),
-            );
+            problems.error(item, format!("unsupported type {}; use volume, tmpfs or bind", shown(other)));
         }
-        None => problems.error(item, "has no type: volume, tmpfs or bind"),
+        None => problems.error(item, "missing type; use volume, tmpfs or bind"),
     }
 }
 
@@ -277,7 +274,7 @@ fn host_path(
     match values::absolute_path(&path) {
         Ok(path) => {
             if path == "/" || path.ends_with("/docker.sock") || path == "/var/run" || path == "/run" {
-                problems.warn(item, format!("{} gives the container the whole host", shown(&path)));
+                problems.warn(item, format!("{} gives the container full access to the host", shown(&path)));
             }
             let mount = Mount::new(target, MountSource::HostPath { path, create }, read_only);
             mounts.add(item, Mount { propagation, ..mount }, problems);
@@ -406,7 +403,7 @@ fn file(item: &At, problems: &mut Problems<'_>) -> Option<File> {
         }
     }
     if file.source.is_empty() {
-        problems.error(item, "has no source: the name of a top-level secret or config");
+        problems.error(item, "missing source; name a top-level secret or config");
         return None;
     }
     Some(file)

@@ -38,7 +38,10 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
                 Some("start_first" | "start-first") => draft.order = Some(Order::StartFirst),
                 Some("stop_first" | "stop-first") => draft.order = Some(Order::StopFirst),
                 Some(other) => {
-                    problems.error(&value, format!("{} is neither start_first nor stop_first", shown(other)));
+                    problems.error(
+                        &value,
+                        format!("invalid order {}; use start_first or stop_first", shown(other)),
+                    );
                 }
                 None => {}
             },

@@ -108,7 +108,7 @@ fn long(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
     }
     let [host_ip, host, container, protocol] = &texts;
     let Some(container) = container else {
-        problems.error(item, "has no target: the port of the container");
+        problems.error(item, "missing target; set the container port");
         return Vec::new();
     };
     let (host_ip, host, protocol) = (host_ip.as_deref(), host.as_deref(), protocol.as_deref());
@@ -156,7 +156,7 @@ fn protocol(text: Option<&str>) -> Result<Protocol, String> {
     match text.map(str::to_ascii_lowercase).as_deref() {
         None | Some("" | "tcp") => Ok(Protocol::Tcp),
         Some("udp") => Ok(Protocol::Udp),
-        Some(other) => Err(format!("the protocol {} is not supported; tcp and udp are", shown(other))),
+        Some(other) => Err(format!("unsupported protocol {}; use tcp or udp", shown(other))),
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At>
         return None;
     }
     if root.weight() > MAX_NODES || expanded(&root) > MAX_EXPANDED {
-        problems.error_of_all("the files become too large when anchors and extends are followed");
+        problems.error_of_all("the files are too large after resolving anchors and extends");
         return None;
     }
     Some(At::root(root))
@@ -188,7 +188,7 @@ type Parsed = (Vec<Arc<Node>>, Vec<(Place, String)>);
 fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
     let place = Place { file, line: 0, column: 0 };
     if text.len() > MAX_TEXT {
-        return Err(ParseError { place, reason: format!("the file has more than {} MiB", MAX_TEXT >> 20) });
+        return Err(ParseError { place, reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20) });
     }
     // YAML reads all three line endings as a line feed.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");

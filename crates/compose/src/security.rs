@@ -153,8 +153,9 @@ pub(super) fn sysctls(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
         let is_own = OWN.iter().any(|prefix| name.starts_with(prefix))
             || matches!(name.as_str(), "kernel.sem" | "kernel.domainname");
         match value {
-            _ if !is_own => problems
-                .error(&item, format!("{} is a setting of the whole host; set it there", shown(&name))),
+            _ if !is_own => {
+                problems.error(&item, format!("{} is a host-wide setting; set it on the host", shown(&name)))
+            }
             Some(value) => {
                 settings.insert(name, value);
             }
@@ -191,7 +192,7 @@ pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
         };
         let (Some(soft), Some(hard)) = (soft, hard) else { continue };
         if hard >= 0 && (soft < 0 || soft > hard) {
-            problems.error(&value, "the soft limit is above the hard one");
+            problems.error(&value, "the soft limit exceeds the hard limit");
             continue;
         }
         limits.insert(name, Ulimit { soft, hard });

@@ -193,7 +193,7 @@ fn finished(
     draft.container.restart = draft.restart.unwrap_or_default();
     if let Some((health, at)) = draft.agent_health.take() {
         if draft.container.health.is_some() {
-            problems.error(&at, "and healthcheck: are two checks; give one");
+            problems.error(&at, "conflicts with healthcheck; keep one of them");
         }
         draft.container.health = Some(health);
     }

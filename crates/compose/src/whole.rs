@@ -153,10 +153,10 @@ fn is_on(own: &[String], active: &[String]) -> bool {
 fn unknown_profiles(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
     for profile in active.iter().filter(|it| *it != "*" && !known.contains(*it)) {
         let there = match known.is_empty() {
-            true => "no service has any".to_owned(),
+            true => "no profiles are defined".to_owned(),
             false => {
                 let names: Vec<_> = known.iter().map(|name| shown(name)).collect();
-                format!("there are {}", names.join(", "))
+                format!("available: {}", names.join(", "))
             }
         };
         problems.error_of_all(format!("no service has the profile {}; {there}", shown(profile)));

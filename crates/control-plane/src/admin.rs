@@ -11,10 +11,11 @@ use crate::setup::{ADMIN, SetupError, new_password};
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
     /// There is no database.
-    #[error("--data-dir: there is no database at {}; start muster server once, or name its directory", .0.display())]
+    #[error("--data-dir: no database at {}; start muster server once, or pass its data directory",
+        .0.display())]
     NoDatabase(std::path::PathBuf),
     /// There is no such user.
-    #[error("there is no user {0}")]
+    #[error("user {0} not found")]
     NoUser(String),
     /// The database or the password failed.
     #[error(transparent)]

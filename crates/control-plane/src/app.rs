@@ -50,7 +50,7 @@ pub enum ServeError {
     #[error("cannot serve")]
     Io(#[from] io::Error),
     /// TLS does not accept our settings.
-    #[error("TLS cannot be set up")]
+    #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
 }
 

@@ -48,16 +48,16 @@ struct Entry {
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// There is no database.
-    #[error("--data-dir: there is no database at {}; name the server's directory", .0.display())]
+    #[error("--data-dir: no database at {}; pass the server's data directory", .0.display())]
     NoDatabase(std::path::PathBuf),
     /// The file is there already.
-    #[error("--to: {} exists already; a back-up never takes the place of another file", .0.display())]
+    #[error("--to: {} already exists; a backup never overwrites a file", .0.display())]
     Exists(std::path::PathBuf),
     /// The directory is not empty.
     #[error("--data-dir: {} is not empty; restore into a new directory, then start the server on that one", .0.display())]
     NotEmpty(std::path::PathBuf),
     /// The file is no whole back-up.
-    #[error("{} is no whole back-up: {reason}", path.display())]
+    #[error("{} is not a valid backup: {reason}", path.display())]
     Damaged {
         /// The file.
         path: std::path::PathBuf,

@@ -160,7 +160,7 @@ impl RawConfig {
         if opamp_listen == listen && listen.port() != 0 {
             return wrong(
                 "--opamp-listen",
-                format!("{listen} is also --listen; the two need ports of their own"),
+                format!("{listen} is also used by --listen; choose different ports"),
             );
         }
         let tls = tls_choice(self.insecure_http, self.tls_cert, self.tls_key)?;
@@ -168,8 +168,8 @@ impl RawConfig {
             for (flag, address) in [("--opamp-listen", opamp_listen), ("--listen", listen)] {
                 if !address.ip().to_canonical().is_loopback() {
                     let reason = format!(
-                        "is for trials on one machine, but {flag} is {address}: \
-                         listen on 127.0.0.1, or leave --insecure-http out (TLS needs no set-up)"
+                        "is for local testing only, but {flag} is {address}; listen on 127.0.0.1, or \
+                         remove --insecure-http (TLS needs no setup)"
                     );
                     return wrong("--insecure-http", reason);
                 }
@@ -177,7 +177,7 @@ impl RawConfig {
         }
         let public_url = self.public_url.map(|url| public_url(&url)).transpose()?;
         if let Some(url) = public_url.as_ref().filter(|url| !url.secure && tls != TlsChoice::Off) {
-            let reason = format!("{} is http, and this server speaks HTTPS: write https://", url.text);
+            let reason = format!("{} uses http, but this server serves HTTPS; use https://", url.text);
             return wrong("--public-url", reason);
         }
         Ok(Config {
@@ -210,7 +210,7 @@ fn range(flag: &'static str, text: &str, usual: &str, most: u8) -> Result<Subnet
     let subnet: Subnet =
         text.parse().or_else(|error: model::hosting::BadSubnet| wrong(flag, error.to_string()))?;
     if subnet.prefix > most {
-        return wrong(flag, format!("{text} is too small, it must be a /{most} or larger"));
+        return wrong(flag, format!("{text} is too small; use a /{most} or larger"));
     }
     Ok(subnet)
 }
@@ -242,19 +242,18 @@ impl Config {
 fn address(flag: &'static str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
     let text =
         text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
-    text.parse().or_else(|_| {
-        wrong(flag, format!("{text:?} is no address, write it as 0.0.0.0:{port} or [::]:{port}"))
-    })
+    text.parse()
+        .or_else(|_| wrong(flag, format!("invalid address {text:?}; use 0.0.0.0:{port} or [::]:{port}")))
 }
 
 fn tls_choice(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<TlsChoice, ConfigError> {
     match (off, cert, key) {
         (true, None, None) => Ok(TlsChoice::Off),
-        (true, ..) => wrong("--insecure-http", "does not go with --tls-cert and --tls-key"),
+        (true, ..) => wrong("--insecure-http", "conflicts with --tls-cert and --tls-key"),
         (false, Some(certificate), Some(key)) => Ok(TlsChoice::Files(CertificateFiles { certificate, key })),
         (false, None, None) => Ok(TlsChoice::Own),
-        (false, Some(_), None) => wrong("--tls-cert", "needs --tls-key beside it"),
-        (false, None, Some(_)) => wrong("--tls-key", "needs --tls-cert beside it"),
+        (false, Some(_), None) => wrong("--tls-cert", "requires --tls-key"),
+        (false, None, Some(_)) => wrong("--tls-key", "requires --tls-cert"),
     }
 }
 
@@ -264,7 +263,7 @@ pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     let text = &api::without_user(text);
     let uri: http::Uri = trimmed
         .parse()
-        .or_else(|_| wrong(flag, format!("{text:?} is no URL such as https://muster.example.org")))?;
+        .or_else(|_| wrong(flag, format!("invalid URL {text:?}; use one like https://muster.example.org")))?;
     let secure = match uri.scheme_str() {
         Some("https") => true,
         Some("http") => false,
@@ -272,7 +271,7 @@ pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     };
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     if host.is_empty() || uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        return wrong(flag, format!("{text:?} must name a host, and no user"));
+        return wrong(flag, format!("{text:?} must have a host and no username"));
     }
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return wrong(flag, format!("{text:?} must end after the host and port: a path is not supported"));
@@ -291,11 +290,11 @@ fn max_message(text: &str) -> Result<MessageLimit, ConfigError> {
     };
     let bytes =
         factor.zip(digits.parse::<usize>().ok()).and_then(|(factor, number)| number.checked_mul(factor));
-    let Some(bytes) = bytes else { return wrong(flag, format!("{text:?} is no size, write it as 16MiB")) };
+    let Some(bytes) = bytes else { return wrong(flag, format!("invalid size {text:?}; use one like 16MiB")) };
     if bytes < 1024 {
         return wrong(
             flag,
-            format!("{text} is too small for any report: 1KiB to {MAX_MESSAGE_CEILING} bytes"),
+            format!("{text} is too small for a status report; use 1KiB to {MAX_MESSAGE_CEILING} bytes"),
         );
     }
     MessageLimit::try_new(bytes).or_else(|error| wrong(flag, error.to_string()))
@@ -306,7 +305,7 @@ fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigEr
     match parse_duration(text) {
         Some(Duration::ZERO) => Ok(None),
         Some(duration) => Ok(Some(duration)),
-        None => wrong(flag, format!("{text:?} is no duration, write it as 90s, 15m, 12h or 30d")),
+        None => wrong(flag, format!("invalid duration {text:?}; use one like 90s, 15m, 12h or 30d")),
     }
 }
 

@@ -39,11 +39,13 @@ pub struct ListenError {
 fn hint(error: &io::Error, running: Option<&Path>) -> String {
     let hint = match (error.kind(), running) {
         (io::ErrorKind::AddrInUse, Some(dir)) => {
-            return format!(": another muster server is running on {}, and has the port", dir.display());
+            return format!(": another muster server is running on {} and uses the port", dir.display());
         }
-        (io::ErrorKind::AddrInUse, None) => ": another program has the port; stop it or choose another port",
-        (io::ErrorKind::PermissionDenied, _) => ": ports below 1024 need more rights; choose a higher port",
-        (io::ErrorKind::AddrNotAvailable, _) => ": this machine does not have the address",
+        (io::ErrorKind::AddrInUse, None) => {
+            ": another process is using the port; stop it or choose another port"
+        }
+        (io::ErrorKind::PermissionDenied, _) => ": ports below 1024 require privileges; choose a higher port",
+        (io::ErrorKind::AddrNotAvailable, _) => ": the address is not assigned to this machine",
         _ => "",
     };
     hint.to_owned()

@@ -42,8 +42,8 @@ pub enum SetupError {
     },
     /// The data directory is someone else's: it must not be taken over.
     #[error(
-        "--data-dir: {} holds other files and can be used by others (mode {mode:03o}): name a directory of its own, \
-         which is made if it does not exist, or run chmod 700 on this one",
+        "--data-dir: {} contains other files and is accessible to other users (mode {mode:03o}); use a \
+         dedicated directory (created if missing), or run chmod 700 on this one",
         path.display()
     )]
     Shared {
@@ -74,7 +74,7 @@ pub enum SetupError {
     #[error(transparent)]
     Hash(#[from] HashError),
     /// No randomness.
-    #[error("the system gives no random bytes")]
+    #[error("the system random number generator failed")]
     Random(#[source] io::Error),
 }
 
@@ -211,7 +211,8 @@ async fn restored(store: &Store) -> Result<Option<String>, SetupError> {
     let at = read(store.setting(RESTORED_AT).await?);
     let from = read(store.setting(RESTORED_FROM).await?);
     if let (Some(at), Some(from)) = (&at, &from) {
-        tracing::info!(restored_at = %at, made_at = %from, "the data was restored at {at} from a back-up of {from}");
+        tracing::info!(restored_at = %at, made_at = %from, "data restored at {at} from a backup taken at \
+             {from}");
     }
     Ok(at)
 }

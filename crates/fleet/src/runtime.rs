@@ -188,7 +188,7 @@ impl AgentThread {
             Err(error) => Err(error),
         };
         if let Err(error) = served {
-            tracing::error!(%error, "a thread cannot accept agents any more");
+            tracing::error!(%error, "an OpAMP listener thread stopped accepting connections");
         }
         let _ = self.ending.wait_for(|end| *end).await;
     }

@@ -41,7 +41,7 @@ impl ServerBlobs {
         let mut connection = Connection::open(&endpoint, &tls).await?;
         let response = connection.send(&endpoint, request).await?;
         if !response.status().is_success() {
-            return Err(format!("{endpoint} answered {} for blob {sha256}", response.status()).into());
+            return Err(format!("{endpoint} returned {} for blob {sha256}", response.status()).into());
         }
         Ok(Limited::new(response.into_body(), MAX_BLOB).collect().await?.to_bytes().into())
     }

@@ -40,13 +40,13 @@ pub async fn boot(options: &Options) -> Result<Booted, RunError> {
     let mut net = Net::new(options, range, HostLog::default());
     match net.firewall(state.as_ref()).await {
         Ok(refused) if refused.is_empty() => booted.done.push("firewall".to_owned()),
-        Ok(refused) => booted.failed.push(format!("{} rules of the firewall", refused.len())),
+        Ok(refused) => booted.failed.push(format!("{} firewall rules", refused.len())),
         Err(error) => booted.failed.push(format!("firewall: {error}")),
     }
     let Some(state) = state else {
         booted
             .failed
-            .push("no copy of a desired state: networks stay closed until the agent connects".to_owned());
+            .push("no cached desired state: networks stay isolated until the agent connects".to_owned());
         return Ok(booted);
     };
     files(options, &state, &mut booted);
@@ -56,7 +56,7 @@ pub async fn boot(options: &Options) -> Result<Booted, RunError> {
     }
     let failing = net.serve(&state).await;
     if failing.is_empty() {
-        booted.done.push("names and ports".to_owned());
+        booted.done.push("DNS and published ports".to_owned());
     }
     let words =
         |item: host_proto::report::ItemResult| format!("{}: {}", item.name, item.error.unwrap_or_default());

@@ -77,16 +77,16 @@ struct Beside {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
     /// Not a cache, cut short, or changed.
-    #[error("it is damaged: {0}")]
+    #[error("it is corrupt: {0}")]
     Damaged(&'static str),
     /// Another host's.
-    #[error("it is that of another host, {0}")]
+    #[error("it belongs to another host, {0}")]
     Foreign(String),
     /// Encrypted with another key: the identity is a newer one.
     #[error("it was encrypted with a key that this host no longer has")]
     OtherKey,
     /// A later version wrote it.
-    #[error("it has format {0}, this version knows {FORMAT}")]
+    #[error("it has format {0}, but this version supports {FORMAT}")]
     Format(u32),
 }
 
@@ -94,7 +94,7 @@ pub enum Unusable {
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError {
     /// It cannot be used, and lies beside now.
-    #[error("the copy of the desired state {} cannot be used: {why}; it lies in {} now", path.display(), aside.display())]
+    #[error("cannot use the desired state cache {}: {why}; moved it to {}", path.display(), aside.display())]
     SetAside {
         /// Which.
         path: PathBuf,
@@ -104,7 +104,7 @@ pub enum CacheError {
         why: Unusable,
     },
     /// The disk does not answer well.
-    #[error("the copy of the desired state {}", path.display())]
+    #[error("the desired state cache {}", path.display())]
     Io {
         /// Which.
         path: PathBuf,
@@ -147,7 +147,7 @@ impl Cache {
             serde_json::to_vec(&Contents { state, unclaimed }).map_err(|error| failed(error.into()))?;
         let sealed = self.cipher().encrypt(&XNonce::from(nonce), Payload { msg: &plain, aad: &head });
         plain.zeroize();
-        let sealed = sealed.map_err(|_| failed(io::Error::other("it is too long to be encrypted")))?;
+        let sealed = sealed.map_err(|_| failed(io::Error::other("too large to encrypt")))?;
         atomic::replace(&self.path, &[&head, &nonce, &sealed]).map_err(failed)
     }
 
@@ -192,18 +192,19 @@ impl Cache {
         if header.key_id != self.key_id() {
             return Err(Unusable::OtherKey);
         }
-        let (nonce, sealed) = rest.split_at_checked(NONCE).ok_or(Unusable::Damaged("it ends too soon"))?;
-        let nonce: [u8; NONCE] = nonce.try_into().map_err(|_| Unusable::Damaged("it ends too soon"))?;
+        let (nonce, sealed) =
+            rest.split_at_checked(NONCE).ok_or(Unusable::Damaged("unexpected end of data"))?;
+        let nonce: [u8; NONCE] = nonce.try_into().map_err(|_| Unusable::Damaged("unexpected end of data"))?;
         let mut plain = self
             .cipher()
             .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad: head })
-            .map_err(|_| Unusable::Damaged("it was cut short or changed"))?;
+            .map_err(|_| Unusable::Damaged("truncated or modified"))?;
         let read: Result<(DesiredState, Beside), _> = serde_json::from_slice(&plain)
             .and_then(|state| Ok((state, serde_json::from_slice::<Beside>(&plain)?)));
         plain.zeroize();
-        let (state, beside) = read.map_err(|_| Unusable::Damaged("what is in it is no desired state"))?;
+        let (state, beside) = read.map_err(|_| Unusable::Damaged("invalid desired state"))?;
         if (&state.epoch, state.generation) != (&header.epoch, header.generation) {
-            return Err(Unusable::Damaged("its head is that of another state"));
+            return Err(Unusable::Damaged("the header does not match the state"));
         }
         let age = Duration::from_secs(now_s().saturating_sub(header.saved_at_s));
         Ok(Cached { state, adopting: header.adopting, unclaimed: beside.unclaimed, age })
@@ -232,14 +233,14 @@ fn head(header: &Header) -> io::Result<Vec<u8>> {
 }
 
 fn split(bytes: &[u8]) -> Result<(Header, &[u8], &[u8]), Unusable> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(Unusable::Damaged("it does not begin as one"))?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or(Unusable::Damaged("it ends too soon"))?;
+    let rest = bytes.strip_prefix(MAGIC).ok_or(Unusable::Damaged("unrecognized file format"))?;
+    let (length, rest) = rest.split_first_chunk::<4>().ok_or(Unusable::Damaged("unexpected end of data"))?;
     let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
     if length > MAX_HEADER {
-        return Err(Unusable::Damaged("its head is too long"));
+        return Err(Unusable::Damaged("header too long"));
     }
-    let json = rest.get(..length).ok_or(Unusable::Damaged("it ends too soon"))?;
-    let header = serde_json::from_slice(json).map_err(|_| Unusable::Damaged("its head cannot be read"))?;
+    let json = rest.get(..length).ok_or(Unusable::Damaged("unexpected end of data"))?;
+    let header = serde_json::from_slice(json).map_err(|_| Unusable::Damaged("invalid header"))?;
     let (head, rest) = bytes.split_at(MAGIC.len() + 4 + length);
     Ok((header, head, rest))
 }

@@ -28,15 +28,15 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     /// An endpoint of a URL of `https` or `wss`.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
-        let url = Url::parse(text).map_err(|error| format!("{text:?} is not a URL: {error}"))?;
+        let url = Url::parse(text).map_err(|error| format!("invalid URL {text:?}: {error}"))?;
         if !matches!(url.scheme(), "https" | "wss") {
-            return Err(format!("{text:?}: a host speaks with its control plane over https only"));
+            return Err(format!("{text:?}: the control plane URL must use https"));
         }
         let host = match url.host() {
             Some(url::Host::Domain(name)) => name.to_owned(),
             Some(url::Host::Ipv4(ip)) => ip.to_string(),
             Some(url::Host::Ipv6(ip)) => ip.to_string(),
-            None => return Err(format!("{text:?} names no server")),
+            None => return Err(format!("{text:?} has no host")),
         };
         let port = url.port().unwrap_or(443);
         Ok(Self { url, host, port })
@@ -90,7 +90,7 @@ impl Connection {
         // Small messages must not wait for each other; it is no failure where it cannot be set.
         let _ = tcp.set_nodelay(true);
         let name = ServerName::try_from(endpoint.host.clone())
-            .map_err(|_| format!("{:?} cannot be the name of a TLS server", endpoint.host))?;
+            .map_err(|_| format!("invalid TLS server name {:?}", endpoint.host))?;
         let stream = TlsConnector::from(tls.clone())
             .connect(name, tcp)
             .await
@@ -99,7 +99,7 @@ impl Connection {
             handshake(TokioIo::new(stream)).await.map_err(|error| http_words(endpoint, &error))?;
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.with_upgrades().await {
-                tracing::debug!("a connection ended: {error}");
+                tracing::debug!("connection closed: {error}");
             }
         });
         Ok(Self { sender, driver })

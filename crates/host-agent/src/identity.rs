@@ -65,15 +65,15 @@ pub struct Joined {
 pub enum IdentityError {
     /// The file is not there, or not joined.
     #[error(
-        "this machine is no host yet: run the command that `muster hosts add` or the console shows; if it is one, its identity \
-         is not {}: say --identity", path.display()
+        "this machine has not joined yet; run the join command from `muster hosts add` or the console. If \
+         it has joined and its identity file is not {}, pass --identity", path.display()
     )]
     NotJoined {
         /// Where it was looked for.
         path: PathBuf,
     },
     /// The file cannot be read or written.
-    #[error("the identity {}", path.display())]
+    #[error("the identity file {}", path.display())]
     File {
         /// Which.
         path: PathBuf,
@@ -82,7 +82,7 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// The file is not one of ours, or was damaged. It is left as it is: a person has to look.
-    #[error("the identity {} cannot be read: {reason} in line {line}", path.display())]
+    #[error("cannot read the identity file {}: {reason} at line {line}", path.display())]
     Damaged {
         /// Which.
         path: PathBuf,
@@ -92,7 +92,7 @@ pub enum IdentityError {
         line: usize,
     },
     /// A later version wrote it.
-    #[error("the identity {} has format {format}, this version knows {FORMAT}", path.display())]
+    #[error("the identity file {} has format {format}, but this version supports {FORMAT}", path.display())]
     Format {
         /// Which.
         path: PathBuf,
@@ -100,7 +100,7 @@ pub enum IdentityError {
         format: u32,
     },
     /// The machine gives no random numbers.
-    #[error("no random numbers: {0}")]
+    #[error("cannot generate random bytes: {0}")]
     Random(String),
 }
 
@@ -140,7 +140,7 @@ impl Identity {
         let text = Secret::new(text);
         let identity: Self = serde_json::from_str(text.expose()).map_err(|error| IdentityError::Damaged {
             path: path.to_owned(),
-            reason: if error.is_data() { "a field is missing or of another type" } else { "it is not JSON" },
+            reason: if error.is_data() { "a field is missing or has the wrong type" } else { "invalid JSON" },
             line: error.line(),
         })?;
         if identity.format != FORMAT {

@@ -39,12 +39,12 @@ impl Images {
     pub(crate) fn open(path: PathBuf) -> Self {
         let list = match std::fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!("{} is begun anew, the images on it stay: {error}", path.display());
+                tracing::warn!("resetting {}; the images it listed are kept: {error}", path.display());
                 List::default()
             }),
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!("{} cannot be read: {error}", path.display());
+                    tracing::warn!("cannot read {}: {error}", path.display());
                 }
                 List::default()
             }
@@ -96,15 +96,12 @@ impl Images {
             }
             match shelf.remove(&image).await {
                 Ok(()) => {
-                    tracing::info!(
-                        "removed the image {image}, which no release needs: the disk was full to {} %",
-                        full.bytes_pct
-                    );
+                    tracing::info!("removed unused image {image}: disk usage was {} %", full.bytes_pct);
                     self.forget(&image);
                     gone += 1;
                 }
                 // A container of somebody else uses it.
-                Err(trouble) => tracing::debug!("the image {image} stays: {trouble}"),
+                Err(trouble) => tracing::debug!("cannot remove image {image}: {trouble}"),
             }
         }
         gone
@@ -122,7 +119,7 @@ impl Images {
     fn save(&self, list: &List) {
         let text = serde_json::to_vec(list).unwrap_or_default();
         if let Err(error) = atomic::replace(&self.path, &[&text]) {
-            tracing::warn!("{} cannot be written: {error}", self.path.display());
+            tracing::warn!("cannot write {}: {error}", self.path.display());
         }
     }
 

@@ -42,7 +42,7 @@ pub struct JoinOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum JoinFailure {
     /// It is one already.
-    #[error("this machine is the host {name} already: `muster agent leave` comes first")]
+    #[error("this machine already joined as host {name}; run `muster agent leave` first")]
     Already {
         /// Its name.
         name: String,
@@ -63,7 +63,7 @@ pub enum JoinFailure {
     #[error(transparent)]
     Trust(#[from] BadTrust),
     /// The server cannot be reached. Nothing is lost: the same command works again.
-    #[error("the control plane cannot be reached: {0}")]
+    #[error("cannot reach the control plane: {0}")]
     Unreachable(String),
     /// The server said no.
     #[error("{}", refusal(*code, said))]
@@ -74,7 +74,7 @@ pub enum JoinFailure {
         said: String,
     },
     /// The server said something else.
-    #[error("the control plane answered {status}: {said}")]
+    #[error("the control plane returned {status}: {said}")]
     Unexpected {
         /// The HTTP status.
         status: u16,
@@ -114,7 +114,7 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
     };
     let asked = tokio::time::timeout(PATIENCE, ask(&endpoint, &tls, &request)).await;
     let mut answer = asked.map_err(|_| {
-        JoinFailure::Unreachable(format!("{endpoint} gave no answer within {} seconds", PATIENCE.as_secs()))
+        JoinFailure::Unreachable(format!("{endpoint} did not respond within {} seconds", PATIENCE.as_secs()))
     })??;
     if answer.trust_anchors.is_empty() {
         answer.trust_anchors.clone_from(&options.trust);
@@ -155,7 +155,7 @@ async fn ask(
     let bytes = body.map_err(|error| JoinFailure::Unreachable(error.to_string()))?.to_bytes();
     serde_json::from_slice(&bytes).map_err(|_| JoinFailure::Unexpected {
         status: status.as_u16(),
-        said: "what no answer to a join is".to_owned(),
+        said: "invalid join response".to_owned(),
     })
 }
 
@@ -168,15 +168,17 @@ async fn machine_facts(options: &Options) -> Facts {
 /// The server's own words, which say what is wrong, and what to do about it.
 fn refusal(code: JoinError, said: &str) -> String {
     let advice = match code {
-        JoinError::JoinTokenInvalid | JoinError::JoinTokenExpired => "`muster hosts add` makes a new command",
+        JoinError::JoinTokenInvalid | JoinError::JoinTokenExpired => {
+            "generate a new join command with `muster hosts add`"
+        }
         JoinError::DuplicateHost => {
-            "a machine that was made anew takes the place of its host with `muster hosts add --replace NAME`, a copied \
-             one needs a machine-id of its own"
+            "for a rebuilt machine, use `muster hosts add --replace NAME`; a cloned machine needs its own \
+             machine-id"
         }
         JoinError::UnsupportedOs => "this machine cannot be a host",
-        JoinError::SubnetExhausted => "a server with a larger --mesh-range has more",
+        JoinError::SubnetExhausted => "start the server with a larger --mesh-range",
         JoinError::RateLimited => "try again in a minute",
-        JoinError::Unknown => "the control plane refused",
+        JoinError::Unknown => "the control plane refused the request",
     };
     format!("{said}; {advice}")
 }

@@ -45,7 +45,7 @@ pub enum LeaveError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The agent does not end.
-    #[error("the agent (process {pid}) did not end; stop it and try again")]
+    #[error("the agent (process {pid}) did not exit; stop it and try again")]
     StillRunning {
         /// Its process.
         pid: u32,
@@ -142,7 +142,7 @@ async fn close_net(options: &Options) {
         tracing::warn!("cannot remove the iptables rules with the comment `muster`: {}", chain(&error));
     }
     if let Err(error) = Nft::new(Program::new(options.nft.clone())).remove().await {
-        tracing::warn!("the firewall's table is still there: {}", chain(&error));
+        tracing::warn!("cannot remove the nftables table: {}", chain(&error));
     }
 }
 
@@ -171,7 +171,7 @@ async fn stop_netd(options: &Options) {
     if let Ok(status) = netd::Client::new(options.netd_socket()).status().await
         && !end(status.pid).await
     {
-        tracing::warn!("netd (process {}) did not end", status.pid);
+        tracing::warn!("netd (process {}) did not exit", status.pid);
     }
 }
 
@@ -200,7 +200,7 @@ async fn remove_ours(options: &Options, host: &HostId) -> Result<Left, LeaveErro
         if let Err(trouble) =
             engine.apply(&Action::Stop { container: id.clone(), grace_ms: None }, &nothing).await
         {
-            tracing::warn!("{}: it does not stop, so it is killed: {trouble}", container.name);
+            tracing::warn!("{}: failed to stop, killing it: {trouble}", container.name);
         }
         let remove = Action::RemoveContainer { container: id, force: true };
         engine.apply(&remove, &nothing).await.map_err(failed(&container.name))?;

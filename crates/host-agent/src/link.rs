@@ -203,7 +203,7 @@ impl Link {
     async fn persist_secret(&mut self, secret: Secret) {
         self.parts.joined.session_secret = Some(secret);
         if let Err(error) = self.persist().await {
-            self.complain(HostLogLevel::Warn, &format!("the session's secret is not on the disk: {error}"));
+            self.complain(HostLogLevel::Warn, &format!("cannot save the session secret: {error}"));
         }
     }
 
@@ -216,13 +216,10 @@ impl Link {
         joined.host_token = token;
         let result = self.persist().await;
         match &result {
-            Ok(()) => tracing::info!("the host's token was replaced"),
+            Ok(()) => tracing::info!("host token rotated"),
             Err(error) => {
                 self.parts.joined = before;
-                self.complain(
-                    HostLogLevel::Error,
-                    &format!("the host's new token is not on the disk: {error}"),
-                );
+                self.complain(HostLogLevel::Error, &format!("cannot save the new host token: {error}"));
             }
         }
         self.parts.session.handle(self.parts.clock.now(), Input::TokenPersisted(result));
@@ -244,7 +241,7 @@ impl Link {
         self.parts.log.know(&told.whole(), &secrets);
         let kept = self.keep(told.clone());
         self.parts.told = Some(told.clone());
-        tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "a desired state came");
+        tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "received desired state");
         self.parts.status.state(&state.epoch, state.generation);
         self.tell_worker(ToWorker::Apply { told, kept }).await;
     }
@@ -262,7 +259,7 @@ impl Link {
             let saved =
                 saved.map_err(|error| error.to_string()).and_then(|saved| saved.map_err(|e| chain(&e)));
             if let Err(error) = saved {
-                let text = format!("the desired state is not on the disk: {error}");
+                let text = format!("cannot save the desired state: {error}");
                 complain(&log, HostLogLevel::Warn, &text);
             }
             let _ = done.send(());
@@ -272,7 +269,7 @@ impl Link {
 
     fn request(&self, frame: Frame<ToAgent>) {
         if self.parts.requests.try_send(frame).is_err() {
-            tracing::warn!("too many requests of the server at once: one was dropped");
+            tracing::warn!("too many concurrent server requests; dropped one");
         }
     }
 
@@ -284,15 +281,15 @@ impl Link {
                 self.offline(&reason, away, retry_in);
                 self.tell_worker(ToWorker::Offline).await;
             }
-            Event::Error(error) => tracing::warn!(code = ?error.code, "the server says: {}", error.message),
+            Event::Error(error) => tracing::warn!(code = ?error.code, "server message: {}", error.message),
             Event::StaleState { generation, applied } => {
-                let text = format!("state {generation} was refused: {applied} was applied already");
+                let text = format!("rejected state {generation}: {applied} is already applied");
                 self.complain(HostLogLevel::Error, &text);
             }
             Event::Removed { reason } => {
                 let text = format!(
-                    "this host was removed by an operator ({reason}): containers stay, and the agent waits; \
-                     `muster agent leave` cleans up"
+                    "this host was removed by an operator ({reason}); containers are kept and the agent \
+                     is idle. Clean up with `muster agent leave`"
                 );
                 self.parts.status.removed();
                 self.complain(HostLogLevel::Error, &text);
@@ -306,11 +303,11 @@ impl Link {
         if let Some(skew) = clock::skew_s(&ack.time_at).filter(|skew| skew.abs() > SKEW_S) {
             self.complain(
                 HostLogLevel::Warn,
-                &format!("this machine's clock is {skew} seconds off the server's"),
+                &format!("clock skew between this machine and the server is {skew} seconds"),
             );
         }
         if let Some(notice) = &ack.notice {
-            tracing::info!("the server says: {notice}");
+            tracing::info!("server message: {notice}");
         }
         self.parts.status.online();
         self.parts.online.send_replace(Some(ack.intervals));
@@ -321,8 +318,8 @@ impl Link {
     fn offline(&mut self, reason: &str, away: Away, retry_in: Option<std::time::Duration>) {
         let reason = self.parts.log.masked(reason);
         self.parts.status.offline(&reason);
-        let again = retry_in
-            .map_or_else(String::new, |pause| format!("; trying again in {:.1} s", pause.as_secs_f64()));
+        let again =
+            retry_in.map_or_else(String::new, |pause| format!("; retrying in {:.1} s", pause.as_secs_f64()));
         let text = format!("not connected to {}: {reason}{again}", self.parts.endpoint);
         match away {
             Away::Stopped => tracing::info!("{text}"),

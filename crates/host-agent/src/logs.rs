@@ -100,7 +100,7 @@ impl Logs {
             _ => {
                 let error = ErrorMessage {
                     code: ErrorCode::UnsupportedType,
-                    message: "this agent cannot do that".to_owned(),
+                    message: "not supported by this agent".to_owned(),
                     fatal: false,
                     retry_after_ms: None,
                 };
@@ -154,7 +154,7 @@ async fn answer(parts: Parts, re: Option<String>, mut query: LogsQuery) {
     for replica in &query.replica_ids {
         let container = container_of(&parts.seen.borrow(), replica);
         let (Some(engine), Some(container)) = (&engine, container) else {
-            reasons.push(format!("{replica} has no container here"));
+            reasons.push(format!("{replica} has no container on this host"));
             continue;
         };
         match engine.read_logs(replica, &container, &query).await {

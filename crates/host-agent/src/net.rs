@@ -118,7 +118,7 @@ impl Net {
                     Drift::Missing => "was removed",
                     Drift::Altered => "was changed",
                 };
-                self.warn(&format!("our table of the firewall {what} by somebody; it is in place again"));
+                self.warn(&format!("Muster's nftables table {what} externally; restored it"));
             }
         }
         if let Some(state) = state {
@@ -164,7 +164,7 @@ impl Net {
             Err(error) => {
                 self.given = None;
                 self.selftest.dns_ok = false;
-                return vec![failed(Section::Dns, "netd", "names and ports", &error)];
+                return vec![failed(Section::Dns, "netd", "DNS and published ports", &error)];
             }
         };
         self.selftest.dns_ok = !items.iter().any(|item| item.section == Section::Dns && item.error.is_some());
@@ -212,15 +212,15 @@ impl Net {
     /// Starts netd in a session of its own: it outlives this agent (R41).
     async fn spawn(&self) -> Result<(), String> {
         let Some([program, arguments @ ..]) = self.command.as_deref() else {
-            return Err("netd does not run".to_owned());
+            return Err("netd is not running".to_owned());
         };
         let mut command = tokio::process::Command::new("setsid");
         command.arg("--fork").arg(program).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::inherit());
-        tracing::info!("netd does not run: starting it");
-        let ended = command.status().await.map_err(|error| format!("netd cannot be started: {error}"))?;
+        tracing::info!("netd is not running; starting it");
+        let ended = command.status().await.map_err(|error| format!("cannot start netd: {error}"))?;
         if !ended.success() {
-            return Err(format!("netd cannot be started: {ended}"));
+            return Err(format!("cannot start netd: {ended}"));
         }
         Ok(())
     }

@@ -129,7 +129,7 @@ impl Options {
         let text = text.trim();
         if text.is_empty() {
             return Err(std::io::Error::other(
-                "it is empty: systemd-machine-id-setup or dbus-uuidgen makes one",
+                "it is empty; generate one with systemd-machine-id-setup or dbus-uuidgen",
             ));
         }
         Ok(text.to_owned())

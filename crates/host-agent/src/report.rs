@@ -130,7 +130,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
 }
 
 fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
-    let later = "this version of the agent cannot";
+    let later = "not supported by this agent version";
     match section {
         Section::Networks => pass.engine_error.clone(),
         // Without the firewall nothing of them was begun (R34).
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn names_and_ports_that_are_not_served_are_no_part_of_what_is_applied() {
         let state = DesiredState::empty("e", 3);
-        let down = Pass { netd_error: Some("netd does not run".to_owned()), ..pass(&state) };
+        let down = Pass { netd_error: Some("netd is not running".to_owned()), ..pass(&state) };
         let open = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };
         for pass in [down, open] {
             let sections = Reporter::default().applied(pass).unwrap().sections;

@@ -58,7 +58,7 @@ pub enum RunError {
         source: io::Error,
     },
     /// Another agent runs with the same folders.
-    #[error("another agent runs here already: it holds {}", path.display())]
+    #[error("another agent is already running and holds the lock {}", path.display())]
     Running {
         /// What it holds.
         path: PathBuf,
@@ -89,7 +89,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
         wg_public_key: identity.wg_public_key(),
         started_at: wall(),
     };
-    tracing::info!(host = %joined.host_id, "the agent of {} begins", joined.name);
+    tracing::info!(host = %joined.host_id, "starting the agent for host {}", joined.name);
     let start = Start { options, identity, joined, machine, range, endpoint, tls, cache, cached, log };
     start.go(shutdown).await;
     Ok(())
@@ -169,7 +169,7 @@ impl Start {
         let mut link = tokio::spawn(link.run(link_inbox));
         tokio::select! {
             () = shutdown => {
-                handle.tell(ToLink::Stop("the agent is stopped".to_owned()));
+                handle.tell(ToLink::Stop("the agent was stopped".to_owned()));
                 let _ = tokio::time::timeout(LEAVE_WITHIN, &mut link).await;
             }
             _ = &mut link => {}
@@ -212,7 +212,7 @@ pub(crate) fn recall(cache: &Cache, log: &HostLog) -> Option<Cached> {
         Err(error) => {
             let text = chain(&error);
             let text = match error {
-                CacheError::SetAside { .. } => format!("{text}; nothing of it is applied"),
+                CacheError::SetAside { .. } => format!("{text}; none of it is applied"),
                 CacheError::Io { .. } => text,
             };
             tracing::error!("{text}");
@@ -226,9 +226,7 @@ pub(crate) fn recall(cache: &Cache, log: &HostLog) -> Option<Cached> {
 pub(crate) fn usable(cached: &Cached) -> Told {
     let mut known = told(cached);
     if cached.age > OLD {
-        tracing::warn!(
-            "the copy of the desired state is older than 30 days: only networks are taken from it"
-        );
+        tracing::warn!("the cached desired state is older than 30 days; restoring only its networks");
         for state in std::iter::once(&mut known.state).chain(&mut known.unclaimed) {
             let state = Arc::make_mut(state);
             state.replicas.clear();

@@ -49,7 +49,7 @@ async fn carry(
         if let Some(input) = next.take()
             && happened.send((number, input)).await.is_err()
         {
-            return Failure::Broken("the agent ends".to_owned());
+            return Failure::Broken("the agent is shutting down".to_owned());
         }
         tokio::select! {
             step = pump.step() => match step {
@@ -58,7 +58,7 @@ async fn carry(
             },
             order = orders.recv() => match order {
                 Some(order) => pump.order(order),
-                None => return Failure::Broken("the agent ends".to_owned()),
+                None => return Failure::Broken("the agent is shutting down".to_owned()),
             },
         }
     }

@@ -11,7 +11,7 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 
 /// Why nothing could be trusted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the control plane's certificate cannot be checked: {0}")]
+#[error("cannot verify the control plane's certificate: {0}")]
 pub struct BadTrust(String);
 
 /// How to check the control plane. Only HTTP/1.1 is offered: an upgrade to WebSocket needs it.
@@ -48,7 +48,7 @@ impl Trust {
             }
         }
         if roots.is_empty() && pins.is_empty() {
-            return Err(BadTrust("no authority was given".to_owned()));
+            return Err(BadTrust("no CA configured".to_owned()));
         }
         Ok(Self { roots, pins })
     }
@@ -59,8 +59,8 @@ impl Trust {
         trust::add_pinned(&mut roots, &self.pins, intermediates)?;
         if roots.is_empty() {
             return Err(refused(
-                "none of its authorities has the key that this host was told to trust; either this is another server, \
-                 or somebody stands between",
+                "no CA in its chain matches the pinned key; this is a different server, or the connection \
+                 is being intercepted",
             ));
         }
         Authorities::new(roots)
@@ -78,7 +78,9 @@ impl Judge for Trust {
 fn pin(text: &str) -> Result<[u8; 32], BadTrust> {
     let digits = text.trim().trim_start_matches("sha256:");
     let bytes = hex::decode(digits).ok().and_then(|bytes| bytes.try_into().ok());
-    bytes.ok_or_else(|| BadTrust("a pin is the SHA-256 of a public key as 64 hexadecimal digits".to_owned()))
+    bytes.ok_or_else(|| {
+        BadTrust("a pin must be the SHA-256 of a public key as 64 hexadecimal digits".to_owned())
+    })
 }
 
 fn add_pem(roots: &mut RootCertStore, pem: &str) -> Result<(), BadTrust> {
@@ -88,7 +90,7 @@ fn add_pem(roots: &mut RootCertStore, pem: &str) -> Result<(), BadTrust> {
         roots.add(certificate).map_err(|error| BadTrust(error.to_string()))?;
     }
     if roots.len() == before {
-        return Err(BadTrust("there is no certificate in the authority's PEM".to_owned()));
+        return Err(BadTrust("no certificate in the CA PEM".to_owned()));
     }
     Ok(())
 }
@@ -97,12 +99,11 @@ fn explain(error: rustls::Error, name: &ServerName<'_>) -> rustls::Error {
     let rustls::Error::InvalidCertificate(reason) = &error else { return error };
     let name = name.to_str();
     match reason {
-        CertificateError::UnknownIssuer => {
-            refused("it was issued by an authority that this host was not told to trust")
-        }
+        CertificateError::UnknownIssuer => refused("it was issued by a CA that this host does not trust"),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             refused(format!(
-                "it is not for the name {name:?}: use a name that it holds, or give the control plane one for this name"
+                "it is not valid for the name {name:?}; use a name in the certificate, or give the \
+                 control plane a certificate for this name"
             ))
         }
         // R10: skew is the usual reason, and the machine's clock is the last place where one looks.
@@ -120,7 +121,7 @@ fn explain(error: rustls::Error, name: &ServerName<'_>) -> rustls::Error {
 pub(crate) fn words(error: &std::io::Error) -> String {
     match trust::cause(error) {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(other))) => {
-            format!("the server's certificate was refused: {other}")
+            format!("the server's certificate was rejected: {other}")
         }
         Some(other) => format!("TLS failed: {other}"),
         None => format!("TLS failed: {error}"),

@@ -241,7 +241,7 @@ impl Worker {
 
     fn wants(&mut self, wanted: Wanted, kept: Kept) {
         let state = &wanted.state;
-        tracing::debug!("state {} of {} replicas is to be applied", state.generation, state.replicas.len());
+        tracing::debug!("applying state {} with {} replicas", state.generation, state.replicas.len());
         // Other networks or volumes are compared with what is there; else events say when that changes.
         let same = |before: &Wanted| {
             before.fresh && before.state.networks == state.networks && before.state.volumes == state.volumes
@@ -293,13 +293,13 @@ impl Worker {
                 done
             }
             Err(error) if error.is_cancelled() => {
-                tracing::info!("{} is needed no longer: it is not waited for", item.id());
-                Done::without_words(item, "it is needed no longer", TroubleKind::Unavailable)
+                tracing::info!("{} is no longer needed; not waiting for it", item.id());
+                Done::without_words(item, "no longer needed", TroubleKind::Unavailable)
             }
             Err(error) => {
                 // A panic in a driver: what it worked on is looked at and tried again, after a pause as for any failure.
-                self.complain(&format!("{}: a step ended in an unexpected way: {error}", item.id()));
-                let why = "it ended in an unexpected way: see the agent's log";
+                self.complain(&format!("{}: a step failed unexpectedly: {error}", item.id()));
+                let why = "failed unexpectedly; see the agent log";
                 Done::without_words(item, why, TroubleKind::Retry)
             }
         };

@@ -131,10 +131,13 @@ impl Files {
     ///
     /// Refused when the content is not what its hash says, or when a secret would have to lie on a disk.
     pub fn write(&self, file: &File) -> Result<(), Trouble> {
-        let content = file.inline_b64.as_ref().ok_or_else(|| refused("its content is not in the state"))?;
+        let content = file
+            .inline_b64
+            .as_ref()
+            .ok_or_else(|| refused("its content is missing from the desired state"))?;
         let bytes = STANDARD.decode(content.expose()).map_err(|_| refused("its content is not base64"))?;
         if !hex::encode(Sha256::digest(&bytes)).eq_ignore_ascii_case(&file.sha256) {
-            return Err(refused("its content is not what its hash says"));
+            return Err(refused("its content does not match its hash"));
         }
         self.make_places()?;
         let _is_writing = self.unfinished.read().unwrap_or_else(PoisonError::into_inner);

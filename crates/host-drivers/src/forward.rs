@@ -151,7 +151,7 @@ impl Ports {
             listening[at] = match (taken, by) {
                 (true, _) => Err(io::Error::new(
                     io::ErrorKind::AddrInUse,
-                    "another service has it on this host already",
+                    "already in use by another service on this host",
                 )),
                 (false, Some(_)) => key.look(),
                 (false, None) => self.serve(key, route),
@@ -188,7 +188,7 @@ impl Ports {
         let address = socket
             .local_addr()?
             .as_socket()
-            .ok_or_else(|| io::Error::other("the kernel gave no address for the socket"))?;
+            .ok_or_else(|| io::Error::other("cannot get the socket's local address"))?;
         let served = Arc::new(Served {
             pool: Mutex::new(Pool::new(upstreams)),
             budget: Arc::clone(&self.budget),
@@ -294,7 +294,9 @@ fn covers((by, route): &(Key, &Route), (key, other): &(Key, &Route)) -> bool {
 /// The kernel's own words for it are about requests.
 fn in_words(error: io::Error) -> io::Error {
     match error.kind() {
-        kind @ io::ErrorKind::AddrNotAvailable => io::Error::new(kind, "the host does not have this address"),
+        kind @ io::ErrorKind::AddrNotAvailable => {
+            io::Error::new(kind, "the address is not assigned to this host")
+        }
         _ => error,
     }
 }

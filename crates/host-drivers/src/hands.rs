@@ -58,7 +58,7 @@ impl Hands {
             Action::WriteFile { file } => match desired.file(&file) {
                 Some(file) => files.write(file),
                 None => Err(Trouble {
-                    text: format!("the state no longer lists {file}"),
+                    text: format!("{file} is no longer in the desired state"),
                     kind: TroubleKind::Refused,
                 }),
             },

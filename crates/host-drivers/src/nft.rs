@@ -135,7 +135,7 @@ impl Nft {
                 break;
             }
         }
-        last.ok_or(NftError::Io(io::Error::other("the table vanished each time right after it was written")))
+        last.ok_or(NftError::Io(io::Error::other("the table was deleted immediately after every write")))
     }
 }
 

@@ -234,7 +234,7 @@ fn a_refused_batch_says_why_and_changes_nothing() {
         let error = other.ensure(&compile(&state(), range()).ruleset).await.unwrap_err();
         (error.to_string(), nft.ensure(&closed(range())).await.unwrap())
     });
-    assert_eq!(error, "nft refused: line 1: syntax error");
+    assert_eq!(error, "nft failed: line 1: syntax error");
     assert_eq!(ensured, Ensured::InPlace);
     let missing = on_host(&world, async |_| {
         let mut none = Nft::new(Program::new(["/nonexistent/nft"]));

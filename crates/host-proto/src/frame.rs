@@ -48,10 +48,10 @@ pub trait Body: Sized {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Longer than [`MAX_MESSAGE`] (REQ-11).
-    #[error("the message is longer than {MAX_MESSAGE} bytes")]
+    #[error("the message exceeds {MAX_MESSAGE} bytes")]
     TooLarge,
     /// Not JSON, or without a type.
-    #[error("not a message: {reason} in line {line}, column {column}")]
+    #[error("invalid message: {reason} at line {line}, column {column}")]
     Malformed {
         /// What is wrong.
         reason: &'static str,
@@ -61,7 +61,7 @@ pub enum DecodeError {
         column: usize,
     },
     /// A type that this version does not know: answered when it has an id, else dropped.
-    #[error("a message of a type that is not known here")]
+    #[error("unknown message type")]
     UnknownType {
         /// Its name, at most 64 bytes of it.
         kind: String,
@@ -69,7 +69,7 @@ pub enum DecodeError {
         id: Option<String>,
     },
     /// A known type with a content that does not fit.
-    #[error("`{kind}` cannot be read: {reason} in line {line}, column {column} of its data")]
+    #[error("cannot decode `{kind}`: {reason} at line {line}, column {column} of its data")]
     BadData {
         /// Which type.
         kind: String,
@@ -158,10 +158,10 @@ impl<M: Body> Frame<M> {
 /// What kind of fault it is. serde's own text quotes values.
 fn reason(error: &serde_json::Error) -> &'static str {
     match error.classify() {
-        serde_json::error::Category::Io => "it cannot be read",
-        serde_json::error::Category::Syntax => "the syntax is wrong",
-        serde_json::error::Category::Data => "a field is missing or of another type",
-        serde_json::error::Category::Eof => "it ends too soon",
+        serde_json::error::Category::Io => "read error",
+        serde_json::error::Category::Syntax => "syntax error",
+        serde_json::error::Category::Data => "a field is missing or has the wrong type",
+        serde_json::error::Category::Eof => "unexpected end of data",
     }
 }
 

@@ -12,7 +12,7 @@ pub const MAX_ID: usize = 64;
 
 /// A text that is no identifier of the kind that was expected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not an identifier that begins with `{prefix}`")]
+#[error("expected an identifier starting with `{prefix}`")]
 pub struct BadId {
     /// What it should begin with.
     pub prefix: &'static str,

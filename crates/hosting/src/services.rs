@@ -140,7 +140,8 @@ impl Services {
         self.store.host_adopts(id.clone(), new_epoch()).await?;
         tracing::warn!(
             host = %id,
-            "host {id} knows of more than this database: it keeps what it runs until an operator decides"
+            "host {id} has newer state than this database; it keeps its containers until an operator \
+             allows removals"
         );
         Ok(())
     }

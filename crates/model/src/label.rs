@@ -22,18 +22,18 @@ pub const MAX_VALUE: usize = 63;
 pub enum InvalidLabel {
     /// A key that breaks the rule.
     #[error(
-        "{0:?} is no key of a label: it begins with a letter or a digit, goes on with these and . _ / - and has at \
-         most {MAX_KEY} characters"
+        "invalid label key {0:?}; use up to {MAX_KEY} letters, digits and . _ / -, starting with a letter \
+         or digit"
     )]
     Key(String),
     /// A value that is too long or cannot be seen.
-    #[error("the value of {0:?} has more than {MAX_VALUE} bytes or a character that cannot be seen")]
+    #[error("the value of {0:?} exceeds {MAX_VALUE} bytes or has a non-printable character")]
     Value(String),
     /// One key both ways.
-    #[error("{0:?} is both to be set and to be removed")]
+    #[error("cannot both set and remove {0:?}")]
     Both(String),
     /// More than [`MAX_LABELS`].
-    #[error("an agent has at most {MAX_LABELS} labels")]
+    #[error("an agent can have at most {MAX_LABELS} labels")]
     TooMany,
 }
 

@@ -11,7 +11,7 @@ pub enum InvalidLabel {
     #[error("must have at most {0} characters")]
     TooLong(usize),
     /// It holds this character.
-    #[error("must not hold the character U+{0:04X}, which cannot be seen or changes how others are shown")]
+    #[error("must not contain the invisible or formatting character U+{0:04X}")]
     Unseen(u32),
 }
 

@@ -149,10 +149,10 @@ pub struct ContainerSpec {
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSpec {
     /// It is no document of this kind.
-    #[error("is no document of a service")]
+    #[error("is not a valid service spec")]
     Json(#[from] serde_json::Error),
     /// A newer program wrote it.
-    #[error("has format {0}; this program reads up to {FORMAT}")]
+    #[error("has format {0}; this version reads up to {FORMAT}")]
     Newer(u32),
 }
 

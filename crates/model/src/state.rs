@@ -38,7 +38,7 @@ impl fmt::Display for ConnectionState {
 
 /// A word that is no connection state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no connection state, use connected, silent or disconnected")]
+#[error("invalid connection state {0:?}; use connected, silent or disconnected")]
 pub struct UnknownState(pub String);
 
 impl FromStr for ConnectionState {
@@ -195,7 +195,7 @@ mod tests {
         let error = "asleep".parse::<ConnectionState>().unwrap_err();
         assert_eq!(
             error.to_string(),
-            "\"asleep\" is no connection state, use connected, silent or disconnected"
+            "invalid connection state \"asleep\"; use connected, silent or disconnected"
         );
     }
 }

@@ -43,7 +43,7 @@ impl fmt::Display for Role {
 
 /// A word that is no role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no role, use viewer, operator or admin")]
+#[error("invalid role {0:?}; use viewer, operator or admin")]
 pub struct UnknownRole(pub String);
 
 impl FromStr for Role {

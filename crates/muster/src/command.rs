@@ -61,7 +61,8 @@ pub(crate) fn admin(args: AdminArgs) -> Result<(), Failure> {
         other => Failure::of(&other),
     })?;
     output::line(&format!(
-        "user      {user}\npassword  {password}\nThe sessions of {user} have ended. This password is shown once."
+        "user      {user}\npassword  {password}\nAll sessions of {user} were revoked. This password is \
+         shown once."
     ))
 }
 

@@ -78,7 +78,8 @@ pub(crate) fn answer() {
 pub(crate) fn script(shell: Shell) -> io::Result<Vec<u8>> {
     let shells = Shells::builtins();
     let name = shell.to_string();
-    let shell = shells.completer(&name).ok_or_else(|| io::Error::other(format!("{name} is not known")))?;
+    let shell =
+        shells.completer(&name).ok_or_else(|| io::Error::other(format!("unsupported shell {name}")))?;
     let mut script = Vec::new();
     shell.write_registration(VARIABLE, "muster", "muster", &program(), &mut script)?;
     Ok(script)

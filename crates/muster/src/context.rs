@@ -52,7 +52,7 @@ impl Contexts {
             .or_else(|| dir("HOME").map(|home| home.join(".config/muster")))
             .map(|folder| folder.join("contexts.json"))
             .ok_or_else(|| {
-                Failure::new(Kind::Failed, "there is no HOME to keep logins in")
+                Failure::new(Kind::Failed, "cannot store logins: HOME is not set")
                     .hint("Set MUSTER_CONFIG_DIR.")
             })
     }
@@ -61,8 +61,8 @@ impl Contexts {
     pub(crate) fn load() -> Result<Self, Failure> {
         let path = Self::path()?;
         let broken = |why: String| {
-            Failure::new(Kind::Failed, format!("{} cannot be read: {why}", path.display()))
-                .hint("Move it away and run muster login again.")
+            Failure::new(Kind::Failed, format!("cannot read {}: {why}", path.display()))
+                .hint("Move the file aside and run muster login again.")
         };
         match fs::read_to_string(&path) {
             Ok(text) => serde_json::from_str(&text).map_err(|error| broken(error.to_string())),
@@ -74,9 +74,8 @@ impl Contexts {
     /// Writes the file as a whole.
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let path = Self::path()?;
-        write(&path, self).map_err(|error| {
-            Failure::new(Kind::Failed, format!("{} cannot be written: {error}", path.display()))
-        })
+        write(&path, self)
+            .map_err(|error| Failure::new(Kind::Failed, format!("cannot write {}: {error}", path.display())))
     }
 
     /// Puts a context in; says whether it is the current one then. Without a current one it becomes that.
@@ -99,8 +98,8 @@ impl Contexts {
     /// The context of this name.
     pub(crate) fn named(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
-            Failure::new(Kind::NotFound, format!("there is no context {name:?}"))
-                .hint(format!("There are: {}", self.names()))
+            Failure::new(Kind::NotFound, format!("context {name:?} not found"))
+                .hint(format!("Available: {}", self.names()))
         })
     }
 
@@ -130,7 +129,7 @@ pub(crate) fn client(connection: &Connection, global: &Global) -> Result<Client,
     let stored = stored(&contexts, connection, global)?;
     let url = connection.url.clone().or_else(|| stored.map(|(_, context)| context.url.clone()));
     let url = url.ok_or_else(|| {
-        Failure::new(Kind::Refused, "no server is known: nobody is logged in here")
+        Failure::new(Kind::Refused, "not logged in to any server")
             .hint("Run: muster login <url>, or set MUSTER_URL and MUSTER_TOKEN.")
     })?;
     let fingerprint = connection
@@ -173,8 +172,10 @@ pub(crate) fn stored<'c>(
 fn one_word(token: &str) -> Result<&str, Failure> {
     let token = token.trim();
     match token.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        true => Err(Failure::usage("a token is one word, and MUSTER_TOKEN or --token has more than that")
-            .hint("muster api-tokens create NAME -o name prints the token alone.")),
+        true => {
+            Err(Failure::usage("MUSTER_TOKEN or --token must contain only the token, without whitespace")
+                .hint("muster api-tokens create NAME -o name prints only the token."))
+        }
         false => Ok(token),
     }
 }
@@ -184,17 +185,15 @@ fn given(token: &str, stored: Option<(&str, &Context)>) -> Credential {
     let is_in_environment = std::env::var("MUSTER_TOKEN").is_ok_and(|value| value.trim() == token);
     let (name, without) = match is_in_environment {
         true => ("MUSTER_TOKEN", "unset it"),
-        false => ("--token", "leave it out"),
+        false => ("--token", "omit it"),
     };
     let otherwise = stored.map_or_else(
         || format!("{without} and run: muster login <url>"),
         |(context, _)| format!("{without} to use the login of context {context:?}"),
     );
     Credential {
-        name: format!("the token of {name}"),
-        advice: format!(
-            "Give {name} another API token (muster api-tokens create makes one), or {otherwise}."
-        ),
+        name: format!("the token in {name}"),
+        advice: format!("Set {name} to another API token (see muster api-tokens create), or {otherwise}."),
     }
 }
 
@@ -205,7 +204,7 @@ pub(crate) fn trust(fingerprint: Option<&str>) -> Result<Trust, Failure> {
     let mut pin = [0; 32];
     let digits = digits.strip_prefix("sha256").unwrap_or(&digits);
     hex::decode_to_slice(digits, &mut pin)
-        .map_err(|_| Failure::usage("--fingerprint: a fingerprint has 64 hexadecimal digits"))?;
+        .map_err(|_| Failure::usage("--fingerprint: expected 64 hexadecimal digits"))?;
     Ok(Trust::Pinned(pin))
 }
 

@@ -40,7 +40,7 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
     let stop = stop_signal()?;
     let (opamp, console) = (started.addresses.opamp.clone(), started.addresses.console.clone());
     let host = match args.no_demo_host {
-        true => Err("none was wanted".to_owned()),
+        true => Err("disabled by --no-demo-host".to_owned()),
         false => host::options(&args.data_dir),
     };
     let greeting = greeting(&started, &args.data_dir, &host);
@@ -56,13 +56,13 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
             let context = remember(&console, login).await;
             let next = context.as_ref().map_or("Next: open the console.", |known| known.next.as_str());
             let end = if host.is_ok() {
-                "Ctrl-C stops the server; what was deployed on this machine goes on."
+                "Ctrl-C stops the server; deployed containers keep running."
             } else {
                 "Ctrl-C stops the server."
             };
             let _ = output::line(&format!("{greeting}\n{next}\n{end}"));
             if let Err(error) = &context {
-                tracing::warn!("the command line is not logged in: {error}");
+                tracing::warn!("cannot log in the CLI: {error}");
             }
             let client = context.ok().and_then(|known| known.client);
             let host = show_host(host.ok(), server, client, stopped);
@@ -71,7 +71,7 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
                     (true, Some(token)) => agent::run(&opamp, &token, &data_dir.join("demo-agent")).await,
                     (true, None) => {
                         tracing::warn!(
-                            "the demo agent has no token, its file is gone; make one in the console"
+                            "the demo agent's token file is missing; create a token in the console"
                         );
                     }
                     (false, _) => {}
@@ -109,7 +109,7 @@ async fn show_host(
         let _ = stopped.wait_for(|stopped| *stopped).await;
     };
     if let Err(error) = host::run(options, server, client, stop).await {
-        tracing::warn!("this machine is not shown as a host: {error:#}");
+        tracing::warn!("cannot add this machine as a host: {error:#}");
     }
 }
 
@@ -126,7 +126,7 @@ fn free_or_other(flag: &str, text: &str) -> Result<String, Failure> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(text.to_owned()),
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
-            output::line(&format!("{flag}: port {} is taken, another one is used", address.port()))?;
+            output::line(&format!("{flag}: port {} is in use; using another port", address.port()))?;
             Ok(SocketAddr::new(address.ip(), 0).to_string())
         }
         // Whatever else is wrong is told when the server listens.
@@ -187,14 +187,14 @@ async fn remember(console: &str, password: Option<String>) -> Result<Known, Stri
     contexts.save().map_err(|failure| failure.to_string())?;
     let program = program();
     let next = match (is_current, &contexts.current) {
-        _ if client.is_none() => format!(
-            "Next: open the console, or log the command line in, which is not:  {program} login {console} --context {name}"
-        ),
+        _ if client.is_none() => {
+            format!("Next: open the console, or log in the CLI:  {program} login {console} --context {name}")
+        }
         (false, Some(current)) => format!(
-            "Next: open the console, or run  {program} agents list --context {name}   (it is logged in already; your \
-             current context stays {current})."
+            "Next: open the console, or run  {program} agents list --context {name}   (already logged in; \
+             your current context stays {current})."
         ),
-        _ => format!("Next: open the console, or run  {program} agents list   (it is logged in already)."),
+        _ => format!("Next: open the console, or run  {program} agents list   (already logged in)."),
     };
     Ok(Known { next, client })
 }
@@ -215,7 +215,7 @@ fn is_here(url: &str) -> bool {
 fn greeting(started: &Started, data_dir: &Path, host: &Result<host_agent::Options, String>) -> String {
     let first = started.app.first_start();
     let mut lines = vec![
-        format!("Muster {} for a look around, on this machine only", env!("CARGO_PKG_VERSION")),
+        format!("Muster {} in development mode, on this machine only", env!("CARGO_PKG_VERSION")),
         format!("console   {}", started.addresses.console),
         format!("agents    {}", started.addresses.opamp),
     ];
@@ -228,7 +228,7 @@ fn greeting(started: &Started, data_dir: &Path, host: &Result<host_agent::Option
             lines.push(format!("login     admin / {password}   (shown once)"));
         }
         None => lines.push(format!(
-            "login     admin, as before; {} admin reset-login --data-dir {} makes a new password",
+            "login     admin, as before; {} admin reset-login --data-dir {} resets the password",
             program(),
             data_dir.display()
         )),
@@ -238,7 +238,7 @@ fn greeting(started: &Started, data_dir: &Path, host: &Result<host_agent::Option
     }
     lines.push(String::new());
     lines.push(
-        "Other machines reach a server that is started with  muster server --public-url https://NAME:5050"
+        "To accept connections from other machines, run  muster server --public-url https://NAME:5050"
             .to_owned(),
     );
     lines.join("\n")

@@ -150,12 +150,12 @@ impl From<ClientError> for Failure {
         let failure = Self::new(Kind::of(&error), error.to_string());
         match &error {
             ClientError::Problem(problem) => match problem.status {
-                401 => failure.hint("Run: muster login <url>, or put an API token into MUSTER_TOKEN."),
+                401 => failure.hint("Run: muster login <url>, or set MUSTER_TOKEN to an API token."),
                 404 => match list_of(&problem.detail) {
-                    Some(command) => failure.hint(format!("muster {command} shows what there is.")),
+                    Some(command) => failure.hint(format!("See `muster {command}`.")),
                     None => failure,
                 },
-                412 => failure.hint("Look at it again, then repeat the command."),
+                412 => failure.hint("Review the current state, then retry."),
                 _ => failure,
             },
             ClientError::Credential { advice, .. } => failure.hint(advice),
@@ -163,7 +163,8 @@ impl From<ClientError> for Failure {
             ClientError::Untrusted { .. } => failure
                 .hint("Run: muster login <url> --fingerprint <the fingerprint that the server printed>"),
             ClientError::Unexpected { .. } => failure.hint(
-                "The URL is that of the console (port 5050), such as https://muster.example.org:5050, and not of OpAMP.",
+                "Use the console URL (port 5050), such as https://muster.example.org:5050, not the OpAMP \
+                 URL.",
             ),
             ClientError::Url(_) => failure,
         }
@@ -197,12 +198,12 @@ fn list_of(detail: &str) -> Option<&'static str> {
 /// libraries have no other way to say so than these words.
 fn unreachable(url: &str, reason: &str) -> &'static str {
     if url.starts_with("http://") && reason.contains("invalid HTTP version") {
-        return "That port does not speak plain HTTP: if it speaks TLS, the URL begins with https://";
+        return "That port does not serve plain HTTP; if it uses TLS, use https://";
     }
     if url.starts_with("https://") && reason.contains("InvalidContentType") {
-        return "That port does not speak TLS: the URL begins with http://";
+        return "That port does not serve TLS; use http://";
     }
-    "Is the server running there? Set another URL with --url."
+    "Check that the server is running, or set another URL with --url."
 }
 
 #[cfg(test)]

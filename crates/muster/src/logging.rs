@@ -4,12 +4,12 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::EnvFilter;
 
-/// How logs look.
+/// Log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LogFormat {
-    /// A line for people.
+    /// Human-readable text.
     Text,
-    /// A JSON object per line.
+    /// One JSON object per line.
     Json,
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Failure::new(Kind::Failed, format!("cannot print: {error}")))
+            Err(Failure::new(Kind::Failed, format!("cannot write output: {error}")))
         }
         _ => Ok(()),
     }

@@ -122,10 +122,7 @@ impl Started {
         let mut lines = Vec::new();
         if first.is_login_lost {
             lines.push(String::new());
-            lines.push(
-                "Nobody has logged in yet. If the password of the first start is lost, make another:"
-                    .to_owned(),
-            );
+            lines.push("Nobody has logged in yet. If you lost the initial password, reset it:".to_owned());
             lines.push(format!("  muster admin reset-login --data-dir {}", data_dir.display()));
         }
         if let Some(password) = &first.admin_password {
@@ -164,7 +161,7 @@ impl Started {
                 .map_or(Ok(()), |path| ready_file::write(path, &addresses, &first, ca_file.as_deref()));
             if let Err(error) = written {
                 failure =
-                    Some(Failure::new(Kind::Failed, format!("--ready-file: cannot be written: {error}")));
+                    Some(Failure::new(Kind::Failed, format!("--ready-file: cannot write the file: {error}")));
                 failed.notify_one();
             }
             listening();

@@ -54,13 +54,13 @@ pub enum BuildError {
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     /// A header that HTTP does not allow. Its value is not shown.
-    #[error("the header {0:?} has a name or a value that HTTP does not allow")]
+    #[error("invalid name or value in HTTP header {0:?}")]
     Header(String),
     /// Stored state that cannot be read. Going on would give the agent a new identity.
-    #[error("the agent's stored state cannot be read")]
+    #[error("cannot read the agent's stored state")]
     Storage(#[source] io::Error),
     /// The system gives no random numbers.
-    #[error("the system gives no random numbers: {0}")]
+    #[error("cannot generate random bytes: {0}")]
     Random(String),
 }
 

@@ -48,9 +48,8 @@ pub(crate) async fn dial(
     match tls.filter(|_| endpoint.is_tls()) {
         None => Ok(Box::new(tcp)),
         Some(config) => {
-            let name = ServerName::try_from(endpoint.host().to_owned()).map_err(|_| {
-                Failure::Broken(format!("{:?} cannot be the name of a TLS server", endpoint.host()))
-            })?;
+            let name = ServerName::try_from(endpoint.host().to_owned())
+                .map_err(|_| Failure::Broken(format!("invalid TLS server name {:?}", endpoint.host())))?;
             let connecting = TlsConnector::from(config.clone()).connect(name, tcp);
             let stream = connecting.await.map_err(|error| Failure::Broken(tls_error(endpoint, &error)))?;
             Ok(Box::new(stream))
@@ -71,15 +70,15 @@ async fn connect(endpoint: &Endpoint) -> Result<TcpStream, String> {
 async fn connect_directly((host, port): (&str, u16)) -> Result<TcpStream, String> {
     let addresses = tokio::net::lookup_host((host, port))
         .await
-        .map_err(|error| format!("the name {host:?} cannot be resolved: {error}"))?;
-    let mut last = format!("the name {host:?} has no address");
+        .map_err(|error| format!("cannot resolve {host:?}: {error}"))?;
+    let mut last = format!("no address found for {host:?}");
     for address in addresses {
         match tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                last = format!("nothing listens on {host} port {port} (connection refused)");
+                last = format!("nothing is listening on {host} port {port} (connection refused)");
             }
-            Ok(Err(error)) => last = format!("{host} port {port} cannot be reached: {error}"),
+            Ok(Err(error)) => last = format!("cannot reach {host} port {port}: {error}"),
             Err(_) => {
                 last = format!("{host} port {port} did not accept a connection within {ADDRESS_TIMEOUT:?}")
             }
@@ -96,7 +95,7 @@ fn tls_error(endpoint: &Endpoint, error: &io::Error) -> String {
     }
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(other))) => {
-            format!("{authority}: the server's certificate is not accepted: {other}")
+            format!("{authority}: the server's certificate was rejected: {other}")
         }
         Some(rustls::Error::InvalidMessage(_)) => {
             format!(
@@ -132,7 +131,8 @@ pub(crate) fn late_alert(endpoint: &Endpoint, error: &(dyn std::error::Error + '
 
 fn refused_by_peer(authority: &str, alert: rustls::AlertDescription) -> String {
     format!(
-        "{authority} ended the TLS connection with the alert {alert:?}; it may want a client certificate, or another one"
+        "{authority} closed the TLS connection with alert {alert:?}; the client certificate may be \
+         missing or not accepted"
     )
 }
 

@@ -18,16 +18,16 @@ pub struct Endpoint {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidEndpoint {
     /// Not a URL at all.
-    #[error("the endpoint is no URL")]
+    #[error("invalid endpoint URL")]
     NotAUrl(#[source] url::ParseError),
     /// A scheme that OpAMP does not have.
-    #[error("the endpoint's scheme is {0:?}, it must be ws, wss, http or https")]
+    #[error("unsupported endpoint scheme {0:?}; use ws, wss, http or https")]
     Scheme(String),
     /// No host in it.
-    #[error("the endpoint names no host")]
+    #[error("the endpoint has no host")]
     Host,
     /// Credentials in a URL end up in logs.
-    #[error("the endpoint holds a user name or a password; set an Authorization header instead")]
+    #[error("the endpoint contains a username or password; set an Authorization header instead")]
     Credentials,
 }
 
@@ -92,14 +92,13 @@ impl Endpoint {
 
     /// Follows a `Location`. A redirect stays on the transport, and never goes from TLS to plain text.
     pub(crate) fn redirected(&self, location: &str) -> Result<Self, String> {
-        let mut url =
-            self.url.join(location).map_err(|error| format!("the redirect's location is no URL: {error}"))?;
+        let mut url = self.url.join(location).map_err(|error| format!("invalid redirect URL: {error}"))?;
         let tls = matches!(url.scheme(), "https" | "wss");
         if !tls && !matches!(url.scheme(), "http" | "ws") {
-            return Err(format!("the server redirects to the scheme {:?}", url.scheme()));
+            return Err(format!("the server redirects to the unsupported scheme {:?}", url.scheme()));
         }
         if self.tls && !tls {
-            return Err("the server redirects from TLS to plain text, which is not followed".to_owned());
+            return Err("refusing a redirect from TLS to plain text".to_owned());
         }
         let scheme = match (self.transport, tls) {
             (Transport::WebSocket, false) => "ws",
@@ -107,8 +106,8 @@ impl Endpoint {
             (Transport::Http, false) => "http",
             (Transport::Http, true) => "https",
         };
-        url.set_scheme(scheme).map_err(|()| "the redirect's location cannot be used".to_owned())?;
-        Self::parse(url.as_str()).map_err(|error| format!("the redirect's location cannot be used: {error}"))
+        url.set_scheme(scheme).map_err(|()| "invalid redirect location".to_owned())?;
+        Self::parse(url.as_str()).map_err(|error| format!("invalid redirect location: {error}"))
     }
 
     /// Whether credentials for `self` may be shown to `other`: the same host and port, or the same host's

@@ -109,7 +109,7 @@ async fn send_once(
     {
         match connection.send(request()?).await {
             Ok(response) => return Ok((connection, response)),
-            Err(error) if connection.used => tracing::debug!(%error, "the kept connection was closed"),
+            Err(error) if connection.used => tracing::debug!(%error, "the keep-alive connection was closed"),
             Err(error) => return Err(Failure::Broken(hyper_error(endpoint, &error))),
         }
     }
@@ -126,12 +126,12 @@ pub(crate) async fn attempt_headers(way: &Way, endpoint: &Endpoint) -> Result<He
         way.headers
             .headers()
             .await
-            .map_err(|text| Failure::Broken(format!("the headers cannot be had: {text}")))?
+            .map_err(|text| Failure::Broken(format!("cannot get request headers: {text}")))?
     } else {
         HeaderMap::new()
     };
     let host = HeaderValue::from_str(&endpoint.authority())
-        .map_err(|_| Failure::Broken("the endpoint's host cannot stand in a Host header".to_owned()))?;
+        .map_err(|_| Failure::Broken("the endpoint's host is not a valid Host header".to_owned()))?;
     headers.insert(header::HOST, host);
     if let Ok(agent) = HeaderValue::from_str(&way.user_agent) {
         headers.entry(header::USER_AGENT).or_insert(agent);
@@ -162,7 +162,7 @@ fn post(
     let body = compressed.unwrap_or_else(|| payload.clone());
     request
         .body(Full::new(body))
-        .map_err(|error| Failure::Broken(format!("the request cannot be made: {error}")))
+        .map_err(|error| Failure::Broken(format!("cannot build the request: {error}")))
 }
 
 fn gzip(payload: &[u8]) -> Option<Bytes> {
@@ -184,15 +184,20 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
         .is_some_and(|kind| !kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(PROTOBUF))
     {
         let kind: String = kind.unwrap_or_default().chars().take(100).collect();
-        return Err(Failure::Protocol(format!("{endpoint} answers with {kind:?}, so it is no OpAMP server")));
+        return Err(Failure::Protocol(format!(
+            "{endpoint} returned content type {kind:?}; it is not an OpAMP server"
+        )));
     }
     let limit = way.max_message;
-    let too_large = || Failure::Protocol(format!("the server's answer is larger than {limit} bytes"));
+    let too_large = || Failure::Protocol(format!("the server's response is larger than {limit} bytes"));
     let body = Limited::new(body, limit).collect().await.map_err(|error| {
         if error.is::<http_body_util::LengthLimitError>() {
             too_large()
         } else {
-            Failure::Broken(format!("the connection to {} broke during the answer", endpoint.authority()))
+            Failure::Broken(format!(
+                "lost the connection to {} while reading the response",
+                endpoint.authority()
+            ))
         }
     })?;
     let body = body.to_bytes();
@@ -200,10 +205,10 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
         None | Some(b"identity" | b"") => Ok(body),
         Some(coding) if coding.eq_ignore_ascii_case(b"gzip") => gunzip(&body, limit).map_err(|damaged| {
             damaged.map_or_else(too_large, |error| {
-                Failure::Protocol(format!("the answer's gzip is damaged: {error}"))
+                Failure::Protocol(format!("invalid gzip in the response: {error}"))
             })
         }),
-        Some(_) => Err(Failure::Protocol("the answer has a Content-Encoding other than gzip".to_owned())),
+        Some(_) => Err(Failure::Protocol("the response has a Content-Encoding other than gzip".to_owned())),
     }
 }
 
@@ -212,7 +217,7 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
 fn unread(failure: Failure) -> Failure {
     match failure {
         Failure::Status { code, retry_after, text } => {
-            tracing::debug!(code, "the body of an error was too long to read");
+            tracing::debug!(code, "the error response body was too long to read");
             Failure::Status { code, retry_after, text }
         }
         other => other,
@@ -237,7 +242,7 @@ pub(crate) fn redirect(
     }
     let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
     let location = location.ok_or_else(|| {
-        Failure::Broken(format!("{} redirects without saying where to", endpoint.authority()))
+        Failure::Broken(format!("{} redirects without a Location header", endpoint.authority()))
     })?;
     endpoint.redirected(location).map(Some).map_err(Failure::Broken)
 }
@@ -249,21 +254,19 @@ pub(crate) fn too_many_redirects(way: &Way) -> Failure {
 /// A refusal in words (`C20`).
 pub(crate) fn status_failure(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap) -> Failure {
     let text = match status.as_u16() {
-        401 => {
-            "the server does not accept the credentials (401); check the token or the Authorization header"
-                .to_owned()
-        }
+        401 => "the server rejected the credentials (401); check the token or the Authorization header"
+            .to_owned(),
         403 => "the server forbids access to this agent (403)".to_owned(),
-        404 => format!("there is no OpAMP endpoint at {endpoint} (404); the usual path is /v1/opamp"),
-        405 | 426 => format!("{endpoint} does not take this transport ({})", status.as_u16()),
+        404 => format!("no OpAMP endpoint at {endpoint} (404); the usual path is /v1/opamp"),
+        405 | 426 => format!("{endpoint} does not support this transport ({})", status.as_u16()),
         413 => "the message is too large for the server (413)".to_owned(),
-        429 => "the server asks for fewer requests (429)".to_owned(),
+        429 => "rate limited by the server (429)".to_owned(),
         503 => "the server is overloaded or down for maintenance (503)".to_owned(),
         // Go's HTTP server says this, with status 400, to plain HTTP on a TLS port.
         400 if !endpoint.is_tls() => {
-            format!("{endpoint} calls the request bad (400); if it expects TLS, use {}", tls_url(endpoint))
+            format!("{endpoint} returned Bad Request (400); if it expects TLS, use {}", tls_url(endpoint))
         }
-        code => format!("{endpoint} answers with status {code}"),
+        code => format!("{endpoint} returned status {code}"),
     };
     Failure::Status { code: status.as_u16(), retry_after: retry_after(headers, SystemTime::now()), text }
 }
@@ -289,7 +292,7 @@ pub(crate) fn hyper_error(endpoint: &Endpoint, error: &hyper::Error) -> String {
         } else {
             format!("; if it expects TLS, use {}", tls_url(endpoint))
         };
-        return format!("{authority} does not answer in HTTP{hint}");
+        return format!("{authority} sent an invalid HTTP response{hint}");
     }
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
         let hint = if endpoint.is_tls() {
@@ -297,11 +300,11 @@ pub(crate) fn hyper_error(endpoint: &Endpoint, error: &hyper::Error) -> String {
         } else {
             format!("; if it expects TLS, use {}", tls_url(endpoint))
         };
-        return format!("{authority} closed the connection without an answer{hint}");
+        return format!("{authority} closed the connection without a response{hint}");
     }
     match std::error::Error::source(error) {
-        Some(cause) => format!("the connection to {authority} broke: {cause}"),
-        None => format!("the connection to {authority} broke: {error}"),
+        Some(cause) => format!("lost the connection to {authority}: {cause}"),
+        None => format!("lost the connection to {authority}: {error}"),
     }
 }
 

@@ -111,10 +111,10 @@ fn parse(text: &str) -> Result<Saved, String> {
         hash: bytes("remote_config_hash")?.into(),
         status: RemoteConfigStatuses::from_str_name(status).ok_or("remote_config_status is unknown")?,
         error: String::from_utf8(bytes("remote_config_error")?)
-            .map_err(|_| "remote_config_error is no text")?,
+            .map_err(|_| "remote_config_error is not valid text")?,
         interruptions: required("remote_config_interruptions")?
             .parse()
-            .map_err(|_| "remote_config_interruptions is no number")?,
+            .map_err(|_| "remote_config_interruptions is not a number")?,
     };
     Ok(Saved { instance_uid, remote_config: Some(config) })
 }

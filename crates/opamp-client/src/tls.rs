@@ -27,21 +27,22 @@ pub struct Tls {
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidTls {
     /// The text is no PEM with at least one certificate.
-    #[error("the certificate authority's PEM holds no usable certificate: {0}")]
+    #[error("no usable certificate in the CA PEM: {0}")]
     Authority(String),
     /// The agent's own certificate or key cannot be used.
-    #[error("the client certificate cannot be used: {0}")]
+    #[error("invalid client certificate: {0}")]
     Identity(String),
     /// No pin in this text.
     #[error(
-        "a pin is the SHA-256 of a public key as 64 hexadecimal digits or 44 characters of Base64, with or without \"sha256/\" in front"
+        "a pin must be the SHA-256 of a public key as 64 hexadecimal digits or 44 Base64 characters, \
+         optionally prefixed with \"sha256/\""
     )]
     Pin,
     /// Nothing would be trusted.
-    #[error("no certificate authority is trusted: the system has none and none was given")]
+    #[error("no trusted CA: the system trust store is empty and none was configured")]
     NoAuthority,
     /// The TLS library refuses the combination.
-    #[error("TLS cannot be set up: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Setup(String),
 }
 
@@ -56,7 +57,7 @@ impl Tls {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let found = found.map_err(|error| InvalidTls::Authority(error.to_string()))?;
         if found.is_empty() {
-            return Err(InvalidTls::Authority("there is no CERTIFICATE block in it".to_owned()));
+            return Err(InvalidTls::Authority("no CERTIFICATE block found".to_owned()));
         }
         self.extra_ca.extend(found);
         Ok(self)
@@ -157,8 +158,8 @@ fn pinned<'a>(
     let mut roots = RootCertStore::empty();
     trust::add_pinned(&mut roots, pins, candidates)?;
     if roots.is_empty() {
-        let text = "none of the server's certificate authorities has a pinned key; \
-                    either the pin is of another server, or the server does not send its authority's certificate";
+        let text = "no CA in the server's chain matches a pinned key; the pin is for another server, or the \
+             server does not send its CA certificate";
         return Err(refused(text));
     }
     Authorities::new(roots)
@@ -166,7 +167,7 @@ fn pinned<'a>(
 
 fn explain(error: rustls::Error, shown: &Shown<'_>) -> rustls::Error {
     let rustls::Error::InvalidCertificate(reason) = &error else { return error };
-    let issuer = issuer(shown.leaf).unwrap_or_else(|| "an unknown authority".to_owned());
+    let issuer = issuer(shown.leaf).unwrap_or_else(|| "an unknown CA".to_owned());
     let name = shown.name.to_str();
     match reason {
         reason if untrusted(reason) => refused(format!(
@@ -175,8 +176,8 @@ fn explain(error: rustls::Error, shown: &Shown<'_>) -> rustls::Error {
         )),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             refused(format!(
-                "the server's certificate, issued by {issuer}, is not for the name {name:?}; \
-             use a name that it holds, or give the server a certificate for this one"
+                "the server's certificate, issued by {issuer}, is not valid for the name {name:?}; use a \
+                 name in the certificate, or give the server a certificate for this name"
             ))
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => refused(format!(

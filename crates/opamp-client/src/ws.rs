@@ -101,7 +101,7 @@ async fn open(way: &Way) -> Result<Pump, Failure> {
         }
         let request = request
             .body(Full::new(Bytes::new()))
-            .map_err(|error| Failure::Broken(format!("the handshake cannot be made: {error}")))?;
+            .map_err(|error| Failure::Broken(format!("cannot build the handshake request: {error}")))?;
         let mut response = connection
             .send(request)
             .await
@@ -115,7 +115,7 @@ async fn open(way: &Way) -> Result<Pump, Failure> {
             return Err(status_failure(&endpoint, response.status(), response.headers()));
         }
         if response.headers().get(header::SEC_WEBSOCKET_ACCEPT) != Some(&accept_of(&key)) {
-            return Err(Failure::Protocol(format!("{endpoint} does not complete the WebSocket handshake")));
+            return Err(Failure::Protocol(format!("{endpoint} did not complete the WebSocket handshake")));
         }
         let driver = connection.release();
         let upgraded = hyper::upgrade::on(&mut response)
@@ -128,7 +128,8 @@ async fn open(way: &Way) -> Result<Pump, Failure> {
 
 fn new_key() -> Result<HeaderValue, Failure> {
     let mut nonce = [0u8; 16];
-    getrandom::fill(&mut nonce).map_err(|error| Failure::Broken(format!("no random numbers: {error}")))?;
+    getrandom::fill(&mut nonce)
+        .map_err(|error| Failure::Broken(format!("cannot generate random bytes: {error}")))?;
     HeaderValue::from_str(&BASE64_STANDARD.encode(nonce)).map_err(|error| Failure::Broken(error.to_string()))
 }
 
@@ -176,7 +177,7 @@ impl Pump {
             .with_read_buffer_capacity(BUFFER)
             .with_write_buffer_capacity(BUFFER);
         let socket = WebSocket::from_stream(TokioIo::new(upgraded), Role::Client, options)
-            .map_err(|error| Failure::Broken(format!("the WebSocket cannot be set up: {error}")))?;
+            .map_err(|error| Failure::Broken(format!("cannot set up the WebSocket: {error}")))?;
         Ok(Self {
             socket,
             outbox: Outbox::default(),
@@ -230,11 +231,11 @@ impl Pump {
                 let text = format!("the server sent a message of more than {} bytes", self.max_message);
                 Step::Refuse(CloseCode::Size, Failure::Protocol(text))
             }
-            E::ConnectionClosed => Step::Ended(Failure::Broken("the connection broke".to_owned())),
+            E::ConnectionClosed => Step::Ended(Failure::Broken("connection lost".to_owned())),
             E::IoError(_) => Step::Ended(broken(error)),
             _ => Step::Refuse(
                 CloseCode::Protocol,
-                Failure::Protocol(format!("the server broke the WebSocket protocol: {error}")),
+                Failure::Protocol(format!("WebSocket protocol error from the server: {error}")),
             ),
         }
     }
@@ -254,8 +255,9 @@ fn take(frame: Frame) -> Option<Step> {
         OpCode::Binary => Some(Step::Received(frame.into_payload())),
         // Ambiguity 18, `C13`.
         OpCode::Text => {
-            let failure =
-                Failure::Protocol("the server sent a text message, OpAMP has only binary ones".to_owned());
+            let failure = Failure::Protocol(
+                "the server sent a text message; OpAMP requires binary messages".to_owned(),
+            );
             Some(Step::Refuse(CloseCode::Unsupported, failure))
         }
         OpCode::Close => {
@@ -270,5 +272,5 @@ fn take(frame: Frame) -> Option<Step> {
 }
 
 fn broken(error: &yawc::WebSocketError) -> Failure {
-    Failure::Broken(format!("the connection broke: {error}"))
+    Failure::Broken(format!("connection lost: {error}"))
 }

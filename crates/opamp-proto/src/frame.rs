@@ -7,16 +7,16 @@ use prost::Message;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// A message of no bytes has no header.
-    #[error("the WebSocket message is empty, it must start with a header")]
+    #[error("empty WebSocket message; expected a header")]
     Empty,
     /// The Varint ends before its last byte.
-    #[error("the header is cut off after {0} bytes")]
+    #[error("the header is truncated after {0} bytes")]
     Truncated(usize),
     /// WS-7: a Varint has at most 10 bytes.
     #[error("the header is longer than 10 bytes")]
     TooLong,
     /// WS-9.
-    #[error("the header is {0}, it must be 0")]
+    #[error("invalid header {0}; expected 0")]
     NonZero(u64),
 }
 

@@ -248,7 +248,9 @@ impl<'a> RawAgentToServer<'a> {
             2 => self.sequence_num = value,
             4 => self.capabilities = value,
             10 => self.flags = value,
-            1 | 3 | 5..=9 | 11..=15 => return Err(RawError::Message(format!("field {number} is a number"))),
+            1 | 3 | 5..=9 | 11..=15 => {
+                return Err(RawError::Message(format!("field {number} must not be numeric")));
+            }
             _ => {}
         }
         Ok(())
@@ -260,7 +262,7 @@ impl<'a> RawAgentToServer<'a> {
             9 => self.agent_disconnect = true,
             11 => merge(&mut self.connection_settings_request, field),
             13 => merge(&mut self.custom_message, field),
-            2 | 4 | 10 => return Err(RawError::Message(format!("field {number} is no number"))),
+            2 | 4 | 10 => return Err(RawError::Message(format!("field {number} must be numeric"))),
             _ => {
                 if let Some(part) = Part::of_field(number) {
                     merge(&mut self.parts[part as usize], field);
@@ -297,10 +299,10 @@ impl<'a> RawAgentToServer<'a> {
         let Some(bytes) = self.part(part) else { return Ok(()) };
         let refuse = |reason| Err(RawError::Field { field: part.field(), reason });
         if let Some(max) = part.max_bytes().filter(|max| bytes.len() > *max) {
-            return refuse(format!("it has {} bytes, at most {max} are taken", bytes.len()));
+            return refuse(format!("it has {} bytes; the limit is {max}", bytes.len()));
         }
         if part == Part::EffectiveConfig && files::are_more_than(MAX_CONFIG_FILES, bytes) {
-            return refuse(format!("it has more files than the {MAX_CONFIG_FILES} that are taken"));
+            return refuse(format!("it has more than {MAX_CONFIG_FILES} files"));
         }
         part.check(bytes).or_else(|error| refuse(line(&error)))
     }

@@ -13,13 +13,13 @@ pub struct InstanceUid([u8; 16]);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUid {
     /// UID-7.
-    #[error("instance_uid has {0} bytes, it must have exactly 16")]
+    #[error("instance_uid has {0} bytes; expected 16")]
     Length(usize),
     /// All bytes are zero: no agent can be told by it.
     #[error("instance_uid is all zero")]
     Zero,
     /// Text that is no UUID.
-    #[error("{0:?} is no UUID")]
+    #[error("invalid UUID {0:?}")]
     Text(String),
 }
 

@@ -77,8 +77,7 @@ fn respond(request: &HeaderMap, body: Bytes) -> Response<Full<Bytes>> {
 type Refused = Box<Response<Full<Bytes>>>;
 
 fn too_big(limit: usize) -> Refused {
-    let text =
-        text(StatusCode::PAYLOAD_TOO_LARGE, format!("a message may have at most {limit} bytes, unpacked"));
+    let text = text(StatusCode::PAYLOAD_TOO_LARGE, format!("the message exceeds {limit} bytes uncompressed"));
     Box::new(text)
 }
 
@@ -104,7 +103,7 @@ where
         return Ok(packed);
     }
     gzip::inflate(&packed, limit, held).map_err(|error| match error {
-        InflateError::Damaged => Box::new(text(StatusCode::BAD_REQUEST, "the gzip data is damaged".into())),
+        InflateError::Damaged => Box::new(text(StatusCode::BAD_REQUEST, "invalid gzip data".into())),
         InflateError::TooBig => too_big(limit),
         InflateError::Busy => Box::new(unavailable(COME_BACK)),
     })
@@ -123,7 +122,7 @@ where
     let mut rest = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            Box::new(text(StatusCode::BAD_REQUEST, format!("the request's body broke off: {error}")))
+            Box::new(text(StatusCode::BAD_REQUEST, format!("cannot read the request body: {error}")))
         })?;
         let Ok(data) = frame.into_data() else { continue };
         let total = first.len() + rest.len() + data.len();

@@ -47,8 +47,8 @@ pub(crate) async fn accept_all<H: Handler>(
                     tracing::warn!(
                         %error,
                         times,
-                        "no descriptor for another connection ({times} times since this was said last): \
-                         raise the limit of open files (ulimit -n), or connect fewer agents"
+                        "out of file descriptors for new connections ({times} times since last logged); \
+                         raise the open file limit (ulimit -n), or connect fewer agents"
                     );
                 }
                 tokio::time::sleep(OUT_OF_DESCRIPTORS).await;

@@ -72,7 +72,7 @@ impl<H: Handler> OpampService<H> {
     {
         if self.check_path && request.uri().path() != self.shared.settings.path {
             let path = &self.shared.settings.path;
-            return text(StatusCode::NOT_FOUND, format!("there is nothing here; OpAMP is at {path}"));
+            return text(StatusCode::NOT_FOUND, format!("not found; the OpAMP endpoint is {path}"));
         }
         let transport = match transport_of(request.method(), request.headers()) {
             Ok(transport) => transport,
@@ -175,7 +175,7 @@ fn seconds(wait: Duration) -> HeaderValue {
 
 /// 503 with `Retry-After` (THROTTLE-6).
 pub(crate) fn unavailable(wait: Duration) -> Response<Full<Bytes>> {
-    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, "too much to do at the moment".into());
+    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, "the server is overloaded".into());
     response.headers_mut().insert(header::RETRY_AFTER, seconds(wait));
     response
 }

@@ -29,7 +29,7 @@ pub(crate) fn upgrade<H: Handler, B>(
     let handshake = match ws::Handshake::read(request, &shared.codec) {
         Ok(handshake) => handshake,
         Err(why) => {
-            return text(StatusCode::BAD_REQUEST, format!("the WebSocket handshake is not valid: {why}"));
+            return text(StatusCode::BAD_REQUEST, format!("invalid WebSocket handshake: {why}"));
         }
     };
     let upgrade = hyper::upgrade::on(request);

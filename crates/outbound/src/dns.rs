@@ -24,12 +24,10 @@ pub async fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     if let Ok(address) = host.parse() {
         return Ok(vec![address]);
     }
-    let failed = |why: &dyn std::fmt::Display| {
-        io::Error::other(format!("the name {host:?} cannot be resolved: {why}"))
-    };
+    let failed = |why: &dyn std::fmt::Display| io::Error::other(format!("cannot resolve {host:?}: {why}"));
     let found = resolver().map_err(|error| failed(&error))?.lookup_ip(host).await;
     let found: Vec<IpAddr> = found.map_err(|error| failed(&error))?.iter().collect();
-    if found.is_empty() { Err(failed(&"it has no address")) } else { Ok(found) }
+    if found.is_empty() { Err(failed(&"no address found")) } else { Ok(found) }
 }
 
 /// A connection to the first address of a name that answers, each within ten seconds.
@@ -37,7 +35,7 @@ pub async fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
 /// # Errors
 /// When the name has no address, or none of them answers; the words are about the last one.
 pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let mut last = io::Error::other(format!("the name {host:?} has no address"));
+    let mut last = io::Error::other(format!("no address found for {host:?}"));
     for address in addresses(host).await? {
         let address = SocketAddr::new(address, port);
         let error = match tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
@@ -45,7 +43,7 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
             Ok(Err(error)) => error,
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "no answer"),
         };
-        last = io::Error::new(error.kind(), format!("{address} cannot be reached: {error}"));
+        last = io::Error::new(error.kind(), format!("cannot reach {address}: {error}"));
     }
     Err(last)
 }
@@ -80,11 +78,11 @@ mod tests {
     #[tokio::test]
     async fn what_cannot_be_resolved_or_reached_is_named() {
         let error = addresses("no-such-name.invalid").await.unwrap_err().to_string();
-        assert!(error.contains("\"no-such-name.invalid\" cannot be resolved"), "{error}");
+        assert!(error.contains("cannot resolve \"no-such-name.invalid\""), "{error}");
         // Bound and closed: nobody listens there.
         let port = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port();
         let error = connect("127.0.0.1", port).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(error.to_string().contains(&format!("127.0.0.1:{port} cannot be reached")), "{error}");
+        assert!(error.to_string().contains(&format!("cannot reach 127.0.0.1:{port}")), "{error}");
     }
 }

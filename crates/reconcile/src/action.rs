@@ -121,7 +121,7 @@ impl fmt::Display for Action {
             Self::CreateNetwork { name, .. } | Self::CreateVolume { name, .. } => write!(f, "create {name}"),
             Self::CreateContainer { name, .. } => write!(f, "create container {name}"),
             Self::RemoveNetwork { name } => write!(f, "remove {name}"),
-            Self::DeleteVolume { name } => write!(f, "delete {name} and all that is in it"),
+            Self::DeleteVolume { name } => write!(f, "delete {name} and its data"),
             Self::SyncUploads { .. } => f.write_str("sync uploaded files"),
             Self::WriteFile { .. } => f.write_str("write"),
             Self::RemoveFile { .. } => f.write_str("remove"),

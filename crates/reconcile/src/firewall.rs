@@ -84,7 +84,7 @@ fn zone(network: &Network, known: &[Zone]) -> Result<Zone, String> {
     let subnet: Subnet = network.subnet.parse().map_err(|bad: BadBlock| bad.to_string())?;
     if !ruleset::is_bridge(&network.bridge) {
         return Err(format!(
-            "`{}` is no name of ours for a bridge: `{BRIDGE_PREFIX}` and 1 to 12 letters and digits",
+            "invalid bridge name `{}`; expected `{BRIDGE_PREFIX}` and 1 to 12 letters and digits",
             network.bridge
         ));
     }
@@ -92,7 +92,7 @@ fn zone(network: &Network, known: &[Zone]) -> Result<Zone, String> {
         return Err(format!("the gateway {} is not in {subnet}", network.gateway));
     }
     if let Some(other) = known.iter().find(|other| other.bridge == network.bridge) {
-        return Err(format!("the bridge {} is that of {} already", network.bridge, other.id));
+        return Err(format!("the bridge {} is already used by {}", network.bridge, other.id));
     }
     Ok(Zone {
         id: network.id.clone(),

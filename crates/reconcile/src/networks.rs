@@ -49,9 +49,11 @@ pub(crate) fn name_state(seen: &Seen<Listed>, id: &str, name: &str) -> NameState
     if listed.ours.contains_key(id) {
         NameState::Ours
     } else if listed.foreign.contains(name) {
-        NameState::Held(Why::Refused(format!("the name {name} is taken by one that is not ours")))
+        NameState::Held(Why::Refused(format!(
+            "the name {name} is in use by a resource not managed by Muster"
+        )))
     } else if let Some(holder) = listed.holder(name) {
-        NameState::Held(Why::Refused(format!("the name {name} is still held by {holder}")))
+        NameState::Held(Why::Refused(format!("the name {name} is still in use by {holder}")))
     } else {
         NameState::Free
     }

@@ -234,7 +234,7 @@ fn source(sight: &Sight<'_>, spec: &ReplicaSpec) -> Option<String> {
         let kind = match item.section() {
             Section::Networks => "network",
             Section::Volumes => "volume",
-            _ => "a file of it",
+            _ => "file",
         };
         Some(format!("{kind}{name}: {}", attempts.error))
     })

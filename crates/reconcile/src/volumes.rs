@@ -46,8 +46,9 @@ pub(crate) fn make(planner: &mut Planner<'_>) {
             NameState::Free => match forgotten(planner, volume) {
                 Some(other) => {
                     let why = format!(
-                        "this host has {other}, made for a volume of this name and not known to the control plane: it may have \
-                         the data. Copy what is needed, remove it with docker volume rm, and deploy again"
+                        "this host has {other}, an earlier volume of this name that is unknown to the \
+                         control plane and may hold the data. Copy what you need, remove it with docker \
+                         volume rm, and deploy again"
                     );
                     planner.hold(item, title, Why::Refused(why));
                 }
@@ -167,5 +168,5 @@ fn may_go(planner: &Planner<'_>, volume: &Volume, name: &str) -> Result<Vec<Item
     };
     let users = || containers.iter().filter(|container| container.volumes.contains(name));
     when_gone(planner, users())
-        .ok_or_else(|| Why::Waits(users().map(|user| format!("{} to be gone", user.name)).collect()))
+        .ok_or_else(|| Why::Waits(users().map(|user| format!("{} to be removed", user.name)).collect()))
 }

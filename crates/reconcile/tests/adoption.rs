@@ -116,11 +116,12 @@ fn check(world: &World, expected: &[&str]) {
     assert_eq!(shown, expected);
 }
 
-const WAITS: &str = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which this server does not know: \
-    `muster hosts set HOST --adopting=false` lets this host remove it, and whatever else this server does not know";
+const WAITS: &str = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to \
+     this server; `muster hosts set HOST --adopting=false` lets this host remove it and everything else \
+     unknown to this server";
 const NOT_REMOVED: [&str; 2] = [
-    "! shop/kept: not removed, since the state only adopts",
-    "! shop/new: not removed, since the state only adopts",
+    "! shop/kept: not removed while the host is adopting",
+    "! shop/new: not removed while the host is adopting",
 ];
 
 /// What the world calls a container is its replica's title with its number.
@@ -132,7 +133,7 @@ fn not_removed() -> [String; 2] {
 fn state_7_what_a_restored_server_does_not_name_is_reached_and_has_its_volume_to_itself() {
     let world = host(&before(), &restored());
     let [kept, new] = not_removed();
-    check(&world, &["not now:", WAITS, &kept, &new]);
+    check(&world, &["deferred:", WAITS, &kept, &new]);
     let state = &world.desired;
     assert_eq!((upstreams(state, "rte_kept"), upstreams(state, "rte_new")), (vec!["rep_2"], vec!["rep_3"]));
     assert_eq!(
@@ -149,7 +150,7 @@ fn state_7_after_a_reboot_what_nobody_names_is_started_and_nothing_takes_its_vol
     let mut world = host(&before(), &restored());
     world.containers().iter_mut().for_each(|one| one.state = ContainerState::Exited);
     world.fresh = false;
-    let started = ["replicas:", "+ shop/kept-1: start", "+ shop/new-1: start", "not now:", WAITS];
+    let started = ["replicas:", "+ shop/kept-1: start", "+ shop/new-1: start", "deferred:", WAITS];
     let mut expected = started.to_vec();
     expected.insert(1, "+ image nginx:1: pull");
     world.actual.images.clear();
@@ -162,7 +163,7 @@ fn state_7_what_a_person_removes_is_not_made_again_and_gives_its_volume_back() {
     world.containers().retain(|one| one.replica_id.as_str() != "rep_2");
     tell(&mut world, &before(), &restored());
     let [_, new] = not_removed();
-    check(&world, &["replicas:", "+ shop/kept-1: create container shop-web-1, start", "not now:", &new]);
+    check(&world, &["replicas:", "+ shop/kept-1: create container shop-web-1, start", "deferred:", &new]);
     assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_1"]);
     assert_eq!(named(&world.desired, "kept"), ["10.208.4.2"]);
 }
@@ -218,7 +219,7 @@ fn state_7_one_that_runs_once_only_waits_for_one_that_nobody_names() {
     }
     let mut world = host(&old, &own);
     world.containers().iter_mut().for_each(|one| one.state = ContainerState::Exited);
-    let held = "! shop/kept-1: waits for shop-web-2 to be gone, since it runs once only";
+    let held = "! shop/kept-1: waiting for shop-web-2 to be removed, because it is a singleton";
     assert!(world.plan().to_string().contains(held), "{}", world.plan());
     assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2"]);
 }
@@ -229,7 +230,7 @@ fn state_7_an_address_of_what_nobody_names_is_not_given_to_another() {
     own.replicas.push(only(9, "other", 1, 1));
     own.replicas[1].networks[0].ip = "10.208.4.3".parse().unwrap();
     let world = host(&old, &own);
-    let held = "! shop/other-1: address 10.208.4.3 is in use by shop-web-2, which this server does not know";
+    let held = "! shop/other-1: address 10.208.4.3 is in use by shop-web-2, which is unknown to this server";
     assert!(world.plan().to_string().contains(held), "{}", world.plan());
 }
 
@@ -253,11 +254,11 @@ fn a_volume_is_not_given_to_a_second_one_before_the_first_is_gone() {
     let mut world = host(&old, &restored());
     (world.desired, world.unclaimed) = (restored(), std::collections::BTreeSet::new());
     world.desired.adopt = false;
-    let budget = "not removed, since the state announced fewer removals";
-    let waits = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which this server does not know: it has to be \
-        gone first";
+    let budget = "not removed: the desired state announced fewer removals";
+    let waits = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to this \
+         server; it must be removed first";
     let (kept, new) = (format!("! shop/kept-1: {budget}"), format!("! shop/new-1: {budget}"));
-    check(&world, &["not now:", &kept, &new, waits]);
+    check(&world, &["deferred:", &kept, &new, waits]);
     world.desired.removals.replicas = 2;
     let plan = world.plan();
     let made = plan.steps.iter().find(|step| step.item.id() == "rep_1").unwrap();

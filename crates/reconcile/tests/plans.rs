@@ -58,11 +58,11 @@ fn state_5_without_a_fresh_state_nothing_is_taken_away() {
     world.spec(1).desired = DesiredRun::Stopped;
     world.spec(2).spec_hash = "h2".to_owned();
     world.fresh = false;
-    let reason = "not taken away before the control plane has said so on this connection";
+    let reason = "not removed until the control plane confirms it on this connection";
     check(
         &world,
         &format!(
-            "not now:
+            "deferred:
                ! shop/web-1: {reason}
                ! shop/web-2: {reason}
                ! shop/web-3: {reason}"
@@ -97,9 +97,9 @@ fn state_7_with_adopt_set_things_are_added_and_nothing_is_removed() {
         &world,
         "replicas:
            + shop/web-3: create container shop-web-3, start
-         not now:
-           ! shop/web-1: not removed, since the state only adopts
-           ! shop/web-2: not removed, since the state only adopts",
+         deferred:
+           ! shop/web-1: not removed while the host is adopting
+           ! shop/web-2: not removed while the host is adopting",
     );
 }
 
@@ -108,13 +108,13 @@ fn r33_more_removals_than_announced_are_refused_and_the_rest_goes_on() {
     let mut world = World::settled(state(3));
     world.desired.replicas = vec![replica(4)];
     world.desired.removals.replicas = 2;
-    let reason = "not removed, since the state announced fewer removals";
+    let reason = "not removed: the desired state announced fewer removals";
     check(
         &world,
         &format!(
             "replicas:
                + shop/web-4: create container shop-web-4, start
-             not now:
+             deferred:
                ! shop/web-1: {reason}
                ! shop/web-2: {reason}
                ! shop/web-3: {reason}"
@@ -172,10 +172,10 @@ fn state_8_a_name_that_others_have_taken_is_refused_and_their_object_is_not_touc
         &world,
         "replicas:
            + image nginx:1: pull
-         not now:
-           ! network muster-shop-1: the name muster-shop-1 is taken by one that is not ours
-           ! volume muster-data-1: the name muster-data-1 is taken by one that is not ours
-           ! shop/web-1: needs network muster-shop-1: the name muster-shop-1 is taken by one that is not ours",
+         deferred:
+           ! network muster-shop-1: the name muster-shop-1 is in use by a resource not managed by Muster
+           ! volume muster-data-1: the name muster-data-1 is in use by a resource not managed by Muster
+           ! shop/web-1: needs network muster-shop-1: the name muster-shop-1 is in use by a resource not managed by Muster",
     );
 }
 
@@ -186,15 +186,15 @@ fn r29_what_cannot_be_seen_is_neither_made_nor_removed() {
     world.actual = Actual::unknown("no answer");
     check(
         &world,
-        "not now:
-           ! network muster-shop-1: not known: no answer
-           ! shop/web-1: not known: no answer",
+        "deferred:
+           ! network muster-shop-1: unknown: no answer
+           ! shop/web-1: unknown: no answer",
     );
     world.actual = Actual { networks: Seen::Unknown("no answer".to_owned()), ..Actual::empty() };
     let held = world.plan().held.pop().unwrap();
     assert_eq!(
         held.why,
-        Why::Needs { title: "network muster-shop-1".to_owned(), reason: "not known: no answer".to_owned() }
+        Why::Needs { title: "network muster-shop-1".to_owned(), reason: "unknown: no answer".to_owned() }
     );
 }
 
@@ -207,9 +207,9 @@ fn r85_a_fenced_replica_does_not_start_even_from_the_cache() {
     world.fresh = false;
     check(
         &world,
-        "not now:
-           ! shop/web-1: may not start on this host
-           ! shop/web-2: may not start on this host",
+        "deferred:
+           ! shop/web-1: not allowed to start on this host
+           ! shop/web-2: not allowed to start on this host",
     );
 }
 
@@ -222,8 +222,8 @@ fn a_replica_waits_until_what_it_depends_on_is_ready_the_first_time_only() {
     world.container("rep_1").health = HealthState::Starting;
     check(
         &world,
-        "not now:
-           ! shop/web-2: waits for shop/web-1 to be ready",
+        "deferred:
+           ! shop/web-2: waiting for shop/web-1 to be ready",
     );
     world.container("rep_1").health = HealthState::Healthy;
     world.settle();
@@ -304,8 +304,8 @@ fn state_10_one_item_that_fails_does_not_hold_the_others() {
     assert_eq!(world.containers().len(), 1);
     check(
         &world,
-        "not now:
-           ! image broken:1: failed, again in 1 s: cannot pull
+        "deferred:
+           ! image broken:1: failed, retrying in 1 s: cannot pull
            ! shop/web-2: needs image broken:1: cannot pull",
     );
 }
@@ -328,9 +328,9 @@ fn an_image_that_is_named_by_digest_is_pulled_once_and_never_pulled_when_forbidd
     world.spec(1).image.pull = Pull::Never;
     check(
         &world,
-        "not now:
-           ! image nginx@sha256:ab: not on this host, and may not be pulled
-           ! shop/web-1: needs image nginx@sha256:ab: not on this host, and may not be pulled",
+        "deferred:
+           ! image nginx@sha256:ab: not on this host, and the pull policy forbids pulling
+           ! shop/web-1: needs image nginx@sha256:ab: not on this host, and the pull policy forbids pulling",
     );
 }
 
@@ -365,7 +365,7 @@ fn a_singleton_starts_only_when_the_one_before_it_is_gone() {
     world.spec(1).replica_id = "rep_9".parse().unwrap();
     world.spec(1).name = "shop-web-9".to_owned();
     world.spec(1).kind = Kind::Singleton;
-    let waits = "shop/web-1: waits for shop-web-1 to be gone, since it runs once only";
+    let waits = "shop/web-1: waiting for shop-web-1 to be removed, because it is a singleton";
     assert!(world.plan().to_string().contains(waits), "{}", world.plan());
     world.desired.removals.replicas = 1;
     let plan = world.plan();
@@ -398,8 +398,8 @@ fn the_next_singleton_is_made_beside_the_one_before_and_started_when_that_is_gon
     world.desired.replicas[1].desired = DesiredRun::Running;
     check(
         &world,
-        "not now:
-           ! shop/web-9: waits for shop-web-1 to be gone, since it runs once only",
+        "deferred:
+           ! shop/web-9: waiting for shop-web-1 to be removed, because it is a singleton",
     );
     world.desired.replicas.remove(0);
     world.desired.removals.replicas = 1;
@@ -419,25 +419,25 @@ fn r43_a_volume_goes_only_with_its_confirmation_and_when_nothing_uses_it() {
     let listed = std::mem::replace(&mut world.actual.volumes, Seen::Unknown("the engine is busy".to_owned()));
     check(
         &world,
-        "not now:
-           ! volume muster-data-1: not known: the engine is busy",
+        "deferred:
+           ! volume muster-data-1: unknown: the engine is busy",
     );
     world.actual.volumes = listed;
-    let refused = "not now:
-        ! volume muster-data-1: not removed, since the state announced fewer removals";
+    let refused = "deferred:
+        ! volume muster-data-1: not removed: the desired state announced fewer removals";
     check(&world, refused);
     assert_eq!(world.plan().refused.volumes, 1);
     world.desired.removals.volumes = 1;
     check(
         &world,
-        "not now:
+        "deferred:
            ! volume muster-data-1: not deleted: the confirmation does not name this volume",
     );
     world.desired.volumes[0].delete_confirmation = Some("vol_1".to_owned());
     check(
         &world,
-        "not now:
-           ! volume muster-data-1: waits for shop-web-1 to be gone",
+        "deferred:
+           ! volume muster-data-1: waiting for shop-web-1 to be removed",
     );
     world.spec(1).desired = DesiredRun::Absent;
     check(
@@ -445,7 +445,7 @@ fn r43_a_volume_goes_only_with_its_confirmation_and_when_nothing_uses_it() {
         "replicas:
            - shop/web-1: stop within 10 s, remove
          no longer needed:
-           - volume muster-data-1: delete muster-data-1 and all that is in it",
+           - volume muster-data-1: delete muster-data-1 and its data",
     );
     world.settle();
     assert!(world.volumes().ours.is_empty());
@@ -470,7 +470,7 @@ fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_pla
     world.desired.volumes = vec![volume(2)];
     check(
         &world,
-        "not now:
+        "deferred:
            ! volume muster-data-2: this host has muster-data-1, made for a volume of this name and not known to the control \
          plane: it may have the data. Copy what is needed, remove it with docker volume rm, and deploy again",
     );
@@ -555,9 +555,9 @@ fn a_step_that_is_under_way_is_not_planned_again() {
     }
     check(
         &world,
-        "not now:
-           ! network muster-shop-1: under way
-           ! image nginx:1: under way
-           ! shop/web-1: needs network muster-shop-1: under way",
+        "deferred:
+           ! network muster-shop-1: in progress
+           ! image nginx:1: in progress
+           ! shop/web-1: needs network muster-shop-1: in progress",
     );
 }

@@ -131,7 +131,7 @@ fn one_that_waits_for_another_is_held_and_one_that_is_under_way_is_creating() {
     world.memory.begin(&Item::Image("nginx:1".to_owned()));
     let told = told(&world, &CrashWatch::default());
     assert_eq!(told[0].state, ReplicaState::Creating);
-    assert_eq!(told[1].held_reason.as_deref(), Some("waits for shop/web-1 to be ready"));
+    assert_eq!(told[1].held_reason.as_deref(), Some("waiting for shop/web-1 to be ready"));
 }
 
 #[test]

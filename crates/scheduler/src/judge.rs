@@ -49,7 +49,7 @@ pub fn deadline_ms(release: &Release) -> u64 {
 pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
     let deadline = later(replica.phase_since, deadline_ms(release));
     let Some(report) = &replica.report else {
-        return until(deadline, now, || "its host did not say that it began".to_owned());
+        return until(deadline, now, || "its host did not report that it started".to_owned());
     };
     let since = replica.reported_since.unwrap_or(replica.phase_since);
     // The default deadline is for starting. A large image must not use it up.
@@ -77,12 +77,12 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
             }
         },
         ReplicaState::Unhealthy => {
-            let why = words(report, "its health check fails");
+            let why = words(report, "its health check is failing");
             Verdict::Failed(with_lines(format!("it is unhealthy: {why}"), report))
         }
         ReplicaState::Failed => {
             let over = later(since, GIVE_UP_MS);
-            let why = || with_lines(words(report, "it cannot be started"), report);
+            let why = || with_lines(words(report, "it failed to start"), report);
             until(over.min(deadline), now, why)
         }
         ReplicaState::Exited | ReplicaState::Restarting if report.restarts >= RESTARTS => {
@@ -94,8 +94,8 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
             until(over.min(deadline), now, || with_lines(ended(report), report))
         }
         ReplicaState::Held => until(deadline, now, || {
-            let held = report.held_reason.as_deref().unwrap_or("something else");
-            format!("it could not begin in time: {held}")
+            let held = report.held_reason.as_deref().unwrap_or("unknown reason");
+            format!("it did not start in time: {held}")
         }),
         ReplicaState::Creating
         | ReplicaState::Starting
@@ -129,8 +129,10 @@ fn later(then: UnixMillis, by_ms: u64) -> UnixMillis {
 
 fn not_in_time(report: &ReplicaReport) -> String {
     let text = match report.state {
-        ReplicaState::Creating => "its container was not made in time; the image may still be on its way",
-        _ => "it was not healthy in time",
+        ReplicaState::Creating => {
+            "its container was not created in time; the image pull may still be in progress"
+        }
+        _ => "it did not become healthy in time",
     };
     with_lines(words(report, text), report)
 }
@@ -144,11 +146,11 @@ fn words(report: &ReplicaReport, otherwise: &str) -> String {
 
 fn ended(report: &ReplicaReport) -> String {
     let mut text = if report.oom_killed {
-        "it used more memory than it may and was killed".to_owned()
+        "it exceeded its memory limit and was OOM-killed".to_owned()
     } else {
         match report.exit_code {
-            Some(code) => format!("it ended with exit code {code}"),
-            None => "it ended".to_owned(),
+            Some(code) => format!("it exited with code {code}"),
+            None => "it exited".to_owned(),
         }
     };
     if report.restarts > 0 {

@@ -40,8 +40,8 @@ pub fn left<'a>(world: &ProjectWorld, volume: &str, hosts: &'a [HostView]) -> Le
     let first = there.next();
     if let (Some((view, one)), Some((next, other))) = (first, there.next()) {
         let why = format!(
-            "{} has the volume {} and {} has {}, and this server knows neither: remove the one that is not wanted (docker volume \
-             rm), and the other one is taken over",
+            "{} has the volume {} and {} has {}, both unknown to this server; remove the unwanted one \
+             (docker volume rm) so that the other is adopted",
             view.host.name, one.name, next.host.name, other.name
         );
         return Left::Unclear(Unclear { why, soon: false });
@@ -55,14 +55,14 @@ pub fn left<'a>(world: &ProjectWorld, volume: &str, hosts: &'a [HostView]) -> Le
         return Left::There(view, one);
     }
     let (host, name) = (&view.host.name, &one.name);
-    let what = format!("{host} has the volume {name}, which this server does not know, and");
+    let what = format!("{host} has the volume {name}, unknown to this server, and");
     let why = match view.host.adopting {
         true => format!(
-            "{what} containers that it does not know and that may write to it: muster hosts set {host} --adopting=false removes \
-             those and keeps the volume, which is taken over then"
+            "{what} unknown containers that may write to it; run muster hosts set {host} --adopting=false \
+             to remove them so that the volume can be adopted"
         ),
         false => {
-            format!("{what} containers that may write to it are being removed there: try again in a moment")
+            format!("{what} containers that may write to it are being removed; try again shortly")
         }
     };
     Left::Unclear(Unclear { why, soon: !view.host.adopting })
@@ -93,12 +93,13 @@ fn unheard(volume: &str, view: &HostView) -> Option<Unclear> {
     let (state, soon) = match view.presence {
         Presence::Gone => ("is offline", false),
         Presence::Awaited => ("has not connected yet", true),
-        Presence::Online if view.engine_down => ("has no container engine that answers", false),
-        Presence::Online => ("has not said yet which volumes it has", true),
+        Presence::Online if view.engine_down => ("has no reachable container engine", false),
+        Presence::Online => ("has not reported its volumes yet", true),
     };
     let why = format!(
-        "{name} {state}, and may have a volume {volume} with data that this server does not know, as it is older than what \
-         {name} runs: wait for it, or say that it is not needed (muster hosts set {name} --adopting=false)"
+        "{name} {state}, and may have data in an unknown volume {volume}, because the server's data is \
+         older than the state of {name}; wait for the host, or proceed without that data (muster hosts \
+         set {name} --adopting=false)"
     );
     Some(Unclear { why, soon })
 }

@@ -95,24 +95,24 @@ impl fmt::Display for Refusal {
         match self {
             Self::Offline => f.write_str("is offline"),
             Self::Awaited => f.write_str("has not connected since the server started"),
-            Self::Cordoned => f.write_str("is cordoned and gets nothing new"),
-            Self::NotNamed { wanted } => write!(f, "is not the host {wanted} that the service names"),
-            Self::Labels { selector } => write!(f, "has no labels that match {selector}"),
+            Self::Cordoned => f.write_str("is cordoned"),
+            Self::NotNamed { wanted } => write!(f, "is not the required host {wanted}"),
+            Self::Labels { selector } => write!(f, "does not match the selector {selector}"),
             Self::VolumeElsewhere { volume, host } => {
                 write!(f, "does not have the volume {volume}, which is on {host}")
             }
             Self::PortTaken { port, by } => write!(f, "has port {port} in use by {by}"),
             Self::PortForeign { port } => {
-                write!(f, "has port {port} in use by a program that is not Muster's")
+                write!(f, "has port {port} in use by a process outside Muster")
             }
             Self::PathNotAllowed { path } => {
                 write!(f, "does not allow the path {path} (muster hosts set NAME --allow-path {path})")
             }
             Self::Memory { asked, has } => {
-                write!(f, "has {} MiB of memory, {} MiB are to be reserved", has >> 20, asked >> 20)
+                write!(f, "has {} MiB of memory, but reservations need {} MiB", has >> 20, asked >> 20)
             }
             Self::NoBlock { network, why } => {
-                write!(f, "has no block of addresses left for the network {network} {why}")
+                write!(f, "has no free subnet for the network {network} {why}")
             }
             Self::NoHostAccess => f.write_str(
                 "does not permit host access (run on that host: sudo muster agent host-access allow)",
@@ -120,7 +120,7 @@ impl fmt::Display for Refusal {
             Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
             Self::PeerElsewhere { service } => write!(f, "does not run {service}, whose namespace it joins"),
             Self::Network { network, why } => write!(f, "cannot provide network {network}: {why}"),
-            Self::NoEngine => f.write_str("has no container engine that answers"),
+            Self::NoEngine => f.write_str("has no reachable container engine"),
         }
     }
 }
@@ -151,10 +151,10 @@ impl Placed {
             return why.clone();
         }
         if self.refusals.is_empty() {
-            return "there is no host yet: muster hosts add shows the command that joins one".to_owned();
+            return "no hosts yet; add one with muster hosts add".to_owned();
         }
         let each: Vec<String> = self.refusals.iter().map(|(name, why)| format!("{name} {why}")).collect();
-        format!("no host can take it: {}", each.join("; "))
+        format!("no eligible host: {}", each.join("; "))
     }
 }
 
@@ -276,7 +276,7 @@ pub fn lacks(release: &Release) -> Option<String> {
     };
     let what = release.spec.shared.lacks(container).or_else(file)?;
     let which = if release.number == 0 { "it".to_owned() } else { format!("its release {}", release.number) };
-    Some(format!("{which} names the {what} and does not say what that is: deploy files that do"))
+    Some(format!("{which} references the undefined {what}; deploy files that define it"))
 }
 
 /// Why a host cannot take a replica of a release; `None`: it can.

@@ -62,7 +62,7 @@ fn network_conflict(
     let own = known_place(world, &view.host.id, &network.name).map(|it| it.subnet);
     let shared = view.blocks.shared.get(&network.global_name(&world.project.name)).copied();
     if network.external && own.zip(shared).is_some_and(|(own, shared)| own != shared) {
-        return Some(format!("it exists apart from the shared network of that name; {RENAME}"));
+        return Some(format!("it already exists separately from the shared network of that name; {RENAME}"));
     }
     let subnet = match (own.or(shared), network.fixed_subnet()) {
         (Some(existing), Some(fixed)) if existing != fixed => {

@@ -258,7 +258,7 @@ impl Look<'_> {
             step.changes.push(change);
         }
         step.phase(replica, Phase::Removing);
-        step.wait(self.service, format!("other addresses, since {why}"));
+        step.wait(self.service, format!("a new subnet, because {why}"));
         true
     }
 
@@ -285,7 +285,7 @@ impl Look<'_> {
             None if placed.soon => {
                 step.wait(
                     self.service,
-                    placed.nowhere.unwrap_or_else(|| "its hosts to connect again".to_owned()),
+                    placed.nowhere.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
                 );
                 step.look_at(self.now.after(AWAITED));
             }

@@ -37,10 +37,10 @@ fn shared(before: &Shared, after: &Shared, lines: &mut Vec<String>) {
         let name = &network.name;
         match (before.network(name).map(|it| it.internal), network.internal) {
             (Some(false), true) => {
-                lines.push(format!("network {name} becomes internal: nothing outside is reached from it"));
+                lines.push(format!("network {name} becomes internal: outbound traffic is blocked"));
             }
             (Some(true), false) => {
-                lines.push(format!("network {name} is internal no more: all outside is reached from it"));
+                lines.push(format!("network {name} is no longer internal: outbound traffic is allowed"));
             }
             (Some(_) | None, _) => {}
         }
@@ -83,7 +83,7 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
         ("security", before.security != after.security),
         ("logging", before.logging != after.logging),
         (
-            "user, directory or host name",
+            "user, working directory or hostname",
             (&before.user, &before.working_dir, &before.hostname, &before.extra_hosts, before.init)
                 != (&after.user, &after.working_dir, &after.hostname, &after.extra_hosts, after.init),
         ),
@@ -96,7 +96,7 @@ fn environment(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<St
     let other = before.env.iter().filter(|(name, value)| after.env.get(*name).is_some_and(|is| is != *value));
     let names: Vec<&str> = other.map(|(name, _)| name.as_str()).collect();
     if !names.is_empty() {
-        lines.push(format!("another value of {}", names.join(", ")));
+        lines.push(format!("new value for {}", names.join(", ")));
     }
 }
 

@@ -29,7 +29,9 @@ impl Presence {
         match self {
             Self::Gone => Some(format!("host {host} is offline")),
             Self::Awaited => Some(format!("host {host} has not connected since the server started")),
-            Self::Online => engine_down.then(|| format!("no container engine answers on host {host}")),
+            Self::Online => {
+                engine_down.then(|| format!("the container engine on host {host} is not responding"))
+            }
         }
     }
 }

@@ -300,24 +300,25 @@ fn r26_no_volume_begins_empty_while_it_is_not_clear_whose_data_there_is() {
     there.unknown = 1;
     let (why, soon) = refused(vec![host(1, None), there.clone()]);
     assert!(
-        why.contains("muster hosts set h2 --adopting=false removes those and keeps the volume") && !soon,
+        why.contains("muster hosts set h2 --adopting=false to remove them so that the volume can be adopted")
+            && !soon,
         "{why}"
     );
     there.host.adopting = false;
     let (why, soon) = refused(vec![host(1, None), there]);
-    assert!(why.contains("are being removed there") && soon, "{why}");
+    assert!(why.contains("are being removed; try again") && soon, "{why}");
     // Which of two it is is not known, on one host or on two.
     for hosts in [vec![has(host(1, None), &[7, 8])], vec![has(host(1, None), &[7]), has(host(2, None), &[8])]]
     {
         let (why, soon) = refused(hosts);
-        assert!(why.contains("and this server knows neither") && !soon, "{why}");
+        assert!(why.contains("both unknown to this server") && !soon, "{why}");
     }
     // A host that knows more than the server has not said what it has.
     let silent = |presence| HostView { presence, ..adopting(host(2, None)) };
     for (presence, words, becomes) in [
-        (Presence::Gone, "h2 is offline, and may have a volume data", false),
-        (Presence::Awaited, "h2 has not connected yet, and may have a volume data", true),
-        (Presence::Online, "h2 has not said yet which volumes it has", true),
+        (Presence::Gone, "h2 is offline, and may have data in an unknown volume data", false),
+        (Presence::Awaited, "h2 has not connected yet, and may have data in an unknown volume data", true),
+        (Presence::Online, "h2 has not reported its volumes yet", true),
     ] {
         let (why, soon) = refused(vec![has(host(1, None), &[]), silent(presence)]);
         assert!(why.starts_with(words) && why.contains("muster hosts set h2 --adopting=false"), "{why}");
@@ -325,7 +326,7 @@ fn r26_no_volume_begins_empty_while_it_is_not_clear_whose_data_there_is() {
     }
     let mut down = adopting(has(host(2, None), &[]));
     down.engine_down = true;
-    assert!(refused(vec![host(1, None), down]).0.starts_with("h2 has no container engine that answers"));
+    assert!(refused(vec![host(1, None), down]).0.starts_with("h2 has no reachable container engine"));
     // One that said it has none is believed, and one that does not adopt has nothing that is not known.
     for other in [adopting(has(host(2, None), &[])), host(2, None)] {
         assert!(with_volume(vec![host(1, None), other]).placed().host.is_some());
@@ -338,7 +339,7 @@ fn r26_what_is_not_clear_yet_is_waited_for_and_fails_nothing() {
     let step = step(&fleet.world, &fleet.hosts, UnixMillis(1_000));
     assert!(step.changes.is_empty() && step.look_at.is_some() && step.looks_further, "{step:?}");
     let waits: Vec<_> = step.waits.into_values().collect();
-    assert!(waits[0].starts_with("h2 has not said yet"), "{waits:?}");
+    assert!(waits[0].starts_with("h2 has not reported its volumes"), "{waits:?}");
 }
 
 proptest! {

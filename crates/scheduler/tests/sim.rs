@@ -53,7 +53,7 @@ fn dependants_wait_for_a_one_shot_service_and_stay_when_it_fails() {
     let before = (sim.ids("job"), sim.ids("web"));
     sim.deploy(&project("job:2", "web:2"));
     sim.finish();
-    assert_eq!(sim.reason(), "job: it ended with exit code 3");
+    assert_eq!(sim.reason(), "job: it exited with code 3");
     assert_eq!((sim.ids("job"), sim.ids("web")), before);
 }
 
@@ -187,7 +187,7 @@ fn going_back_from_more_replicas_that_do_not_work_is_over_when_they_are_gone() {
         sim.deploy(&[("web", spec("web:1").times(4))]);
         sim.finish();
         assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before), "{fate:?}");
-        assert!(!sim.reason().contains("not back"), "{fate:?}: {}", sim.reason());
+        assert!(!sim.reason().contains("not fully rolled back"), "{fate:?}: {}", sim.reason());
     }
 }
 
@@ -237,7 +237,7 @@ fn a_deployment_onto_a_host_whose_engine_does_not_answer_says_so_and_goes_back()
     sim.engine_down(false);
     sim.finish();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
-    assert_eq!(sim.reason(), "web: no container engine answers on h1");
+    assert_eq!(sim.reason(), "web: the container engine on h1 is not responding");
     assert_eq!(sim.images("web"), ["web:1"]);
 }
 
@@ -251,7 +251,7 @@ fn what_serves_on_a_host_that_is_gone_is_not_given_up_for_what_cannot_start_ther
     sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
     sim.finish();
     assert_eq!((sim.state(), sim.ids("db")), (DeploymentState::RolledBack, before));
-    assert_eq!(sim.reason(), "db: replica 1 of the release before is on h1, which is offline");
+    assert_eq!(sim.reason(), "db: replica 1 of the previous release is on h1, which is offline");
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn going_back_ends_without_a_host_that_is_gone_and_the_rest_comes_when_it_is_the
     sim.presence(Presence::Gone);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
-    assert!(sim.reason().contains("; db is not back as it was: "), "{}", sim.reason());
+    assert!(sim.reason().contains("; db was not fully rolled back: "), "{}", sim.reason());
     sim.presence(Presence::Online);
     sim.run_until(|sim| sim.serving("db") == 1);
     assert_eq!(sim.images("db"), ["db:1"]);
@@ -282,7 +282,7 @@ fn going_back_to_what_does_not_work_any_more_ends_as_well() {
     sim.fate("db:2", Fate::Exits);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
-    assert!(sim.reason().contains("; db is not back as it was: it cannot be started"), "{}", sim.reason());
+    assert!(sim.reason().contains("; db was not fully rolled back: it failed to start"), "{}", sim.reason());
 }
 
 #[test]

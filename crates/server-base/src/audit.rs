@@ -22,12 +22,12 @@ const MAX_TEXT: usize = 256;
 /// Entries that are read at once for a file.
 const PIECE: u32 = 500;
 
-/// Lists entries of the audit trail, the newest first.
+/// Lists audit log entries, newest first.
 #[utoipa::path(get, path = "/audit", operation_id = "list_audit", tag = "access",
     params(AuditFilter,
-        ("limit" = Option<u32>, Query, description = "1 to 500, 100 when absent."),
-        ("cursor" = Option<String>, Query, description = "`next_cursor` of the page before.")),
-    responses((status = OK, description = "A page of the trail.", body = AuditPage)))]
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 500. Default: 100."),
+        ("cursor" = Option<String>, Query, description = "`next_cursor` of the previous page.")),
+    responses((status = OK, description = "A page of the audit log.", body = AuditPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
@@ -41,7 +41,7 @@ pub(super) async fn list(
         })?
         .unwrap_or(100);
     let before =
-        parameters.parse("cursor", "the next_cursor of the page before", |text| text.parse().ok())?;
+        parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
     let order = AuditOrder::NewestBefore(before.unwrap_or(i64::MAX));
     let mut records = context.store.audit(query.clone(), order, limit + 1).await?;
     let total = context.store.audit_count(query).await?;
@@ -51,10 +51,10 @@ pub(super) async fn list(
     Ok(Json(AuditPage { items: records.into_iter().map(item).collect(), next_cursor, total }))
 }
 
-/// Gives the audit trail as a file, the oldest first. For administrators.
+/// Exports the audit log, oldest first. Requires the admin role.
 #[utoipa::path(get, path = "/audit/export", operation_id = "export_audit", tag = "access",
-    params(AuditFilter, ("format" = Option<String>, Query, description = "`csv` or `ndjson` (when absent).")),
-    responses((status = OK, description = "All entries that match.", body = String,
+    params(AuditFilter, ("format" = Option<String>, Query, description = "`csv` or `ndjson` (default).")),
+    responses((status = OK, description = "All matching entries.", body = String,
         content_type = "application/x-ndjson")))]
 pub(super) async fn export(
     State(context): State<Context>,
@@ -141,7 +141,7 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         other => Ok(other.map(str::to_owned)),
     };
     let moment = |name: &str| {
-        parameters.parse(name, "a moment such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
+        parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
             clock::parse(text)
         })
     };

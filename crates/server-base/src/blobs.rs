@@ -16,7 +16,7 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::{Body, PathPart};
 
-/// Lists which of the given blobs the server does not have. For operators.
+/// Lists which of the given blobs the server does not have. Requires the operator role.
 #[utoipa::path(post, path = "/blobs/missing", operation_id = "list_missing_blobs", tag = "services",
     request_body = BlobList,
     responses((status = OK, description = "The blobs to upload.", body = BlobList)))]
@@ -29,11 +29,12 @@ pub(super) async fn missing(
     Ok(Json(BlobList { items: context.store.missing_content(blobs.items).await? }))
 }
 
-/// Stores a blob of at most 2 MiB. It expires after a day unless a release refers to it. For operators.
+/// Stores a blob of at most 2 MiB. It expires after a day unless a release refers to it. Requires the
+/// operator role.
 #[utoipa::path(put, path = "/blobs/{sha256}", operation_id = "put_blob", tag = "services",
     request_body(content = String, content_type = "application/octet-stream"),
     params(("sha256" = String, Path, description = "SHA-256 of the body, in lowercase hexadecimal.")),
-    responses((status = NO_CONTENT, description = "It is stored.")))]
+    responses((status = NO_CONTENT, description = "Stored.")))]
 pub(super) async fn put(
     State(context): State<Context>,
     caller: Caller,

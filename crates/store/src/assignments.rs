@@ -273,7 +273,7 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
         config: ConfigId(row.get(1)?),
         selector: Selector::parse(&selector).map_err(|_| StoreError::Corrupt("selector"))?,
         priority: row.get(3)?,
-        state: state.parse().map_err(|_| StoreError::Corrupt("state of an assignment"))?,
+        state: state.parse().map_err(|_| StoreError::Corrupt("assignment state"))?,
         settled: row.get::<_, Option<i64>>(5)?.map(RevisionId),
         target: row.get::<_, Option<i64>>(6)?.map(RevisionId),
         batch_percent: row.get(7)?,
@@ -293,7 +293,7 @@ fn pause(row: &Row<'_>) -> Result<Option<Fault>, StoreError> {
     let kind = FaultKind::ALL
         .into_iter()
         .find(|known| known.as_str() == kind)
-        .ok_or(StoreError::Corrupt("kind of a fault"))?;
+        .ok_or(StoreError::Corrupt("fault kind"))?;
     let text = row.get::<_, Option<String>>(12)?.unwrap_or_default();
     Ok(Some(Fault { kind, agent: value::optional_uid(row.get(11)?)?, text }))
 }

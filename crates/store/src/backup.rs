@@ -37,7 +37,7 @@ pub(crate) fn before_upgrade(
 ) -> Result<PathBuf, StoreError> {
     let directory = &options.backup_dir;
     std::fs::create_dir_all(directory).map_err(|source| StoreError::File {
-        action: "make the directory",
+        action: "create the directory",
         path: directory.clone(),
         source,
     })?;
@@ -50,7 +50,7 @@ pub(crate) fn before_upgrade(
 pub(crate) fn copy(from: &Connection, to: &Path) -> Result<(), StoreError> {
     let failed = |action| move |source| StoreError::File { action, path: to.to_owned(), source };
     if to.exists() {
-        return Err(StoreError::Exists("the back-up's file"));
+        return Err(StoreError::Exists("the backup file"));
     }
     let mut name = to.as_os_str().to_owned();
     name.push(".part");

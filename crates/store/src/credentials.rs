@@ -44,7 +44,7 @@ impl Store {
                     |row| row.get::<_, i64>(0),
                 )
                 .optional()?
-                .ok_or(StoreError::Exists("a credential with this text"))?;
+                .ok_or(StoreError::Exists("a credential with this secret"))?;
             audit::record(db, &entry.about(format!("token/{id}")))?;
             Ok(db.conn.query_row(&format!("{SELECT} WHERE c.id = ?1"), [id], from_row)?)
         })

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 pub enum StoreError {
     /// The file was written by a newer build. It is not touched.
     #[error(
-        "the database {} has schema {found}, this build knows schemas up to {supported}: \
-         run muster {written_by} or newer, or go back to the copy made before the upgrade: {backup}",
+        "the database {} has schema {found}, but this build supports up to {supported}; run muster \
+         {written_by} or newer, or restore the pre-upgrade backup: {backup}",
         path.display()
     )]
     NewerSchema {
@@ -25,7 +25,7 @@ pub enum StoreError {
     },
     /// The file is no database of ours, or it is damaged.
     #[error(
-        "{} is no usable Muster database: {reason}; name another --data-dir, or put a back-up in its place",
+        "{} is not a usable Muster database: {reason}; use another --data-dir, or restore a backup",
         path.display()
     )]
     NotOurs {
@@ -41,26 +41,21 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// No room for the database. Later writes work again once there is.
-    #[error("the disk that holds the database is full")]
+    #[error("the database disk is full")]
     Full(#[source] rusqlite::Error),
     /// The database cannot be written. Later writes work again once it can.
-    #[error("the database is read-only, check the permissions of its file and directory")]
+    #[error("the database is read-only; check the permissions of its file and directory")]
     ReadOnly(#[source] rusqlite::Error),
     /// The process has as many files open as it may. Later calls work again once it has fewer.
-    #[error(
-        "the database cannot be opened: this process has no file descriptor left; \
-         raise the limit of open files (ulimit -n)"
-    )]
+    #[error("cannot open the database: out of file descriptors; raise the open file limit (ulimit -n)")]
     NoDescriptor(#[source] rusqlite::Error),
     /// A file of the database cannot be opened.
-    #[error(
-        "a file of the database cannot be opened, check that it is there and the permissions of its directory"
-    )]
+    #[error("cannot open a database file; check that it exists, and the permissions of its directory")]
     CannotOpen(#[source] rusqlite::Error),
     /// What the file holds is not what was written to it.
     #[error(
-        "the database {} is damaged: stop the server, keep the file aside, and put a back-up in its place \
-         (copies made before upgrades are in backups beside it)",
+        "the database {} is corrupt; stop the server, move the file aside, and restore a backup \
+         (pre-upgrade backups are in the backups directory next to it)",
         path.display()
     )]
     Damaged {
@@ -89,13 +84,13 @@ pub enum StoreError {
     #[error("{0} does not exist")]
     Missing(&'static str),
     /// A row is not what the change was meant for.
-    #[error("{0} was changed meanwhile: read it again")]
+    #[error("{0} was modified concurrently; reload it and retry")]
     Changed(&'static str),
     /// Nobody could administer the server any more.
-    #[error("this is the last administrator who can sign in: make another one first")]
+    #[error("this is the last administrator who can sign in; create another one first")]
     LastAdmin,
     /// A stored value makes no sense to this build.
-    #[error("a stored {0} cannot be read")]
+    #[error("cannot decode a stored {0}")]
     Corrupt(&'static str),
     /// The page after this cursor cannot be given: it is damaged, or was made for another order.
     #[error("the cursor does not belong to this list")]
@@ -104,7 +99,7 @@ pub enum StoreError {
     #[error("the database is closed")]
     Closed,
     /// Any other failure of the database.
-    #[error("the database failed")]
+    #[error("database error")]
     Database(#[source] rusqlite::Error),
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn check_ours(conn: &Connection, path: &Path) -> Result<(), StoreErro
     if id == APPLICATION_ID || (id == 0 && tables == 0) {
         return Ok(());
     }
-    Err(not_ours("it belongs to another program".to_owned()))
+    Err(not_ours("it belongs to another application".to_owned()))
 }
 
 pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> Result<(), StoreError> {
@@ -92,7 +92,7 @@ pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> 
             found,
             supported: supported(),
             written_by,
-            backup: if backup.is_empty() { "there is none".to_owned() } else { backup },
+            backup: if backup.is_empty() { "none available".to_owned() } else { backup },
         }),
         Some((found, ..)) => Ok(found),
     }

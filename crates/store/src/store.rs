@@ -114,7 +114,7 @@ impl Store {
             let path = Path::new(reader.conn.path().unwrap_or_default());
             let directory = path.parent().unwrap_or(path);
             let disk = nix::sys::statvfs::statvfs(directory).map_err(|error| StoreError::File {
-                action: "ask for the free space of",
+                action: "get the free space of",
                 path: directory.to_owned(),
                 source: error.into(),
             })?;
@@ -218,7 +218,7 @@ impl Inner {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         for thread in running.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a thread of the database panicked");
+                tracing::error!("a database thread panicked");
             }
         }
         running.lock = None;

@@ -189,7 +189,7 @@ impl Writer<'_> {
         {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "the index of attributes could not be brought up to date, it is tried again"
+                "cannot update the attribute index; will retry"
             );
         }
     }
@@ -209,7 +209,7 @@ impl Writer<'_> {
             Ok(pending) => self.db.pending = pending,
             Err(error) => tracing::error!(
                 error = &error as &dyn std::error::Error,
-                "what is left to be done for the index of attributes cannot be read"
+                "cannot read pending attribute index updates"
             ),
         }
     }
@@ -234,7 +234,7 @@ impl Writer<'_> {
         if !self.db.conn.is_autocommit()
             && let Err(error) = self.db.conn.execute_batch("ROLLBACK")
         {
-            tracing::error!(error = &error as &dyn std::error::Error, "rolling back failed");
+            tracing::error!(error = &error as &dyn std::error::Error, "rollback failed");
         }
         self.load_pending();
     }

@@ -93,11 +93,12 @@ service:
             "c.yaml:1:25 warning: no pipeline uses the receiver otlp/b",
             "c.yaml:2:14 warning: no pipeline uses the connector c1",
             "c.yaml:2:24 warning: no pipeline receives from the connector c2",
-            "c.yaml:4:14 warning: service.extensions does not name the extension zpages",
-            "c.yaml:5:1 warning: templates is no section of a Collector",
+            "c.yaml:4:14 warning: the extension zpages is not listed in service.extensions",
+            "c.yaml:5:1 warning: unknown Collector section templates",
             "c.yaml:7:16 warning: the extension opamp is not defined",
-            "c.yaml:9:32 warning: the pipeline traces names otlp twice",
-            "c.yaml:10:5 warning: the pipeline spans has no known signal: traces, metrics, logs or profiles",
+            "c.yaml:9:32 warning: the pipeline traces lists otlp twice",
+            "c.yaml:10:5 warning: the pipeline spans has an unknown signal; use traces, metrics, logs or \
+             profiles",
         ]
     );
 }
@@ -132,9 +133,9 @@ fn syntax_is_checked_in_every_file_and_nothing_else_is_said_then() {
     assert_eq!(
         check_all(&[("a.yaml", broken), ("b.json", "{\"a\": }"), ("c.yaml", "a: 1\n---\nb: 2\n")]),
         [
-            "a.yaml:2:1 error: the key \"a\" occurs twice",
+            "a.yaml:2:1 error: duplicate key \"a\"",
             "b.json:1:7 error: expected value",
-            "c.yaml:2:1 warning: a second document begins here; agents read the first one only",
+            "c.yaml:2:1 warning: a second YAML document starts here; agents read only the first",
         ]
     );
     let half = "service: {pipelines: {traces: {receivers: [otlp]}}}";
@@ -152,7 +153,7 @@ fn files_that_break_a_rule_make_a_problem_that_names_the_file() {
     let error = ConfigFiles::try_new([ConfigFile::new("../a", None, "")]).unwrap_err();
     let Problem { file, line, severity, message, .. } = Problem::from(&error);
     assert_eq!((file.as_str(), line, severity), ("../a", 0, Severity::Error));
-    assert_eq!(message, "\"../a\" is no name of a file: it has a part that is \"..\"");
+    assert_eq!(message, "invalid file name \"../a\": it has a \"..\" component");
 }
 
 #[test]

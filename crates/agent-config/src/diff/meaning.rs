@@ -151,7 +151,7 @@ fn pipeline(old: &Node, new: &Node) -> Vec<String> {
         if !moved.is_empty() {
             details.push(format!("{section}{moved}"));
         } else if old != new {
-            details.push(format!("{section} in another order"));
+            details.push(format!("{section} reordered"));
         }
     }
     details

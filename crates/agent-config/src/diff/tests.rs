@@ -99,7 +99,7 @@ x: 1
             "receiver jaeger removed",
             "exporter otlp changed: headers.authorization: <redacted> → <redacted>",
             "extension zpages added",
-            "pipeline traces changed: receivers -jaeger; processors in another order; exporters +otlp",
+            "pipeline traces changed: receivers -jaeger; processors reordered; exporters +otlp",
             "pipeline logs removed",
             "pipeline metrics added",
             "service extensions changed: [health_check] → [health_check, zpages]",

@@ -261,7 +261,7 @@ impl Client {
         let request = self.request(Method::GET, &path).header("accept", "application/x-ndjson");
         // Without an answer within this time the server is not there; what follows may take for ever.
         let answer = tokio::time::timeout(SILENCE, self.answer(&path, request)).await;
-        let late = || self.unexpected(&path, "it did not answer in time".to_owned());
+        let late = || self.unexpected(&path, "timed out".to_owned());
         let response = answer.map_err(|_| late())??;
         Ok(LogStream { response, rest: Vec::new(), ready: VecDeque::new() })
     }

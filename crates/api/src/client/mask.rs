@@ -14,7 +14,7 @@ pub(super) fn masked(json: &str) -> String {
             mask(&mut value);
             value.to_string()
         }
-        Err(_) => format!("({} bytes that are no JSON)", json.len()),
+        Err(_) => format!("({} bytes, not JSON)", json.len()),
     }
 }
 

@@ -69,7 +69,7 @@ impl Ground {
         let api = Api::log_in(console, password, server.ca.as_deref()).await?;
         let mut asking = Connection::open(api.target().clone()).await?;
         let made = asking.call("POST", "/api/v1/join-tokens", json!({ "host_name": "bench" })).await?;
-        let token = made["token"].as_str().context("a join token without its text")?;
+        let token = made["token"].as_str().context("the join token response has no secret")?;
         let places = Places { folder: server.folder().join("agent"), docker };
         std::fs::create_dir(&places.folder)?;
         join(&places, console, server.ca.as_deref(), token)?;
@@ -105,7 +105,7 @@ impl Ground {
         id: &str,
         within: Duration,
     ) -> anyhow::Result<()> {
-        asking.until_done(id, within).await.with_context(|| format!("the agent said: {}", self.said()))
+        asking.until_done(id, within).await.with_context(|| format!("agent output: {}", self.said()))
     }
 
     /// Takes this machine's containers, networks and rules away again. What carries the engine's socket goes on meanwhile.

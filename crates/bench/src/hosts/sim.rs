@@ -125,7 +125,9 @@ impl SimHost {
                 }
                 Output::PersistToken(_) => self.session.handle(now, Input::TokenPersisted(Ok(()))),
                 Output::Close { reason, .. } => bail!("the session ended: {reason}"),
-                Output::Event(Event::Offline { reason, .. }) => bail!("the server sent it away: {reason}"),
+                Output::Event(Event::Offline { reason, .. }) => {
+                    bail!("the server rejected the host: {reason}")
+                }
                 Output::Abort | Output::Stopped => bail!("the session ended"),
                 Output::Connect(_) | Output::PersistSecret(_) | Output::Request(_) | Output::Event(_) => {}
             }

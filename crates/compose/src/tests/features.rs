@@ -85,7 +85,7 @@ fn a_name_alone_passes_a_variable_on() {
     let given = Given::env(&[("A", "outer"), ("B", "")]);
     for lines in ["environment: [A, B, C]", "environment:\n  A:\n  B:\n  C:"] {
         let project = given.parse(&[&web(lines)]).unwrap();
-        assert_eq!(project.warnings[0].text, "the variable C is not set and is left out");
+        assert_eq!(project.warnings[0].text, "the variable C is not set and is omitted");
         assert_eq!(one(project).spec.container.env, map(&[("A", "outer"), ("B", "")]));
     }
 }
@@ -173,8 +173,8 @@ fn ports_are_published_in_both_forms() {
     assert_eq!(spec("ports: [80, 81]"), [port(0, 80), port(0, 81)]);
     assert_eq!(spec("ports: ['0.0.0.0:80:80', '[::]:80:80']"), [port(80, 80)]);
     assert_eq!(spec("ports: ['50000-50499:50000-50499/udp']").len(), 500);
-    assert!(errors("ports:\n  - published: 80")[0].contains("has no target"));
-    assert!(errors("ports:\n  - 80:80\n  - 127.0.0.1:80:81")[0].contains("taken by this service"));
+    assert!(errors("ports:\n  - published: 80")[0].contains("missing target"));
+    assert!(errors("ports:\n  - 80:80\n  - 127.0.0.1:80:81")[0].contains("already used by this service"));
     assert_eq!(spec("ports: [\"80:80\", \"80:80/tcp\"]"), [port(80, 80)]);
     assert_eq!(service("expose: [80, 90-91/udp]").spec.ports, []);
     assert!(errors("expose: [x]")[0].contains("is not a valid port"));
@@ -226,11 +226,11 @@ fn the_agent_checks_what_x_muster_says() {
         expect: vec![200, 204],
     };
     assert_eq!(check(http).check, expected);
-    assert!(errors("x-muster: {health: {http: {path: /}}}")[0].contains("has no port"));
+    assert!(errors("x-muster: {health: {http: {path: /}}}")[0].contains("missing port"));
     assert!(errors("x-muster: {health: {http: {port: 80, path: a b}}}")[0].contains("is not a valid path"));
-    assert!(errors("x-muster: {health: {interval: 1s}}")[0].contains("neither http: nor tcp:"));
+    assert!(errors("x-muster: {health: {interval: 1s}}")[0].contains("requires http: or tcp:"));
     let both = "healthcheck: {test: a}\nx-muster: {health: {tcp: 80}}";
-    assert!(errors(both)[0].contains("two checks"));
+    assert!(errors(both)[0].contains("conflicts with healthcheck"));
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn deploy_says_how_many_and_how_much() {
     assert!(errors("deploy: {replicas: 1001}")[0].contains("from 0 to 1000"));
     assert!(errors("scale: 2\ndeploy: {replicas: 3}")[0].contains("different numbers"));
     assert_eq!(service("deploy: {mode: global}").spec.scale, Scale::Global);
-    assert!(errors("mem_limit: 10m\nmem_reservation: 20m")[0].contains("more is reserved"));
+    assert!(errors("mem_limit: 10m\nmem_reservation: 20m")[0].contains("reservation exceeds the limit"));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn dependencies_are_lists_or_maps() {
     assert_eq!(depends_on("depends_on: {db: {}}").unwrap(), db(Condition::Started));
     assert_eq!(depends_on("depends_on: {off: {required: false}, gone: {required: false}}").unwrap(), []);
     let error = |lines: &str| depends_on(lines).unwrap_err()[0].text.clone();
-    assert_eq!(error("depends_on: [gone]"), "there is no service \"gone\"");
+    assert_eq!(error("depends_on: [gone]"), "undefined service \"gone\"");
     assert_eq!(
         error("depends_on: [off]"),
         "the service \"off\" is disabled by its profiles; enable one with --profile"
@@ -427,8 +427,8 @@ fn a_profile_that_no_service_has_is_refused_with_those_that_there_are() {
         problems.iter().map(|problem| problem.text.clone()).collect::<Vec<_>>()
     };
     let text = "services:\n  web: {image: a}\n  more: {image: b, profiles: [debug, all]}\n";
-    let said = "no service has the profile \"nope\"; there are \"all\", \"debug\"";
+    let said = "no service has the profile \"nope\"; available: \"all\", \"debug\"";
     assert_eq!(refused(text, &["debug", "nope"]), [said]);
-    let said = "no service has the profile \"nope\"; no service has any";
+    let said = "no service has the profile \"nope\"; no profiles are defined";
     assert_eq!(refused("services: {web: {image: a}}\n", &["nope"]), [said]);
 }

@@ -14,7 +14,7 @@ fn quick(texts: &[&str]) -> Vec<String> {
 
 #[test]
 fn limits_are_named() {
-    assert_eq!(quick(&[&" ".repeat(MAX_TEXT + 1)]), ["the file has more than 1 MiB"]);
+    assert_eq!(quick(&[&" ".repeat(MAX_TEXT + 1)]), ["the file exceeds 1 MiB"]);
     let many: String = (0..=MAX_SERVICES).map(|n| format!("  s{n}: {{image: a}}\n")).collect();
     assert_eq!(quick(&[&format!("services:\n{many}")]), ["a project has at most 200 services, not 201"]);
     let ports: String = (1..4200).map(|n| format!("      - \"{n}:{n}\"\n")).collect();
@@ -39,7 +39,7 @@ fn texts_that_are_no_compose_files_are_refused() {
     assert_eq!(quick(&["{}"]), ["the files have no services"]);
     assert_eq!(quick(&["services: []"]), ["must be a map of keys and values, not a list"]);
     assert!(quick(&["a: [\n"])[0].starts_with("invalid YAML: "));
-    assert!(quick(&["services: {a: {image: x}, a: {image: y}}"])[0].contains("occurs twice"));
+    assert!(quick(&["services: {a: {image: x}, a: {image: y}}"])[0].contains("duplicate key"));
     let two = "services: {a: {image: x}}\n---\nservices: {}\n";
     assert_eq!(quick(&[two]), ["1 services"]);
 }
@@ -55,7 +55,7 @@ fn anchors_extends_and_variables_blow_nothing_up() {
     let long = "y".repeat(500_000);
     let copies = "      - *t\n".repeat(1_000);
     let text = format!("x-t: &t {long}\nservices:\n  a:\n    image: a\n    command:\n{copies}");
-    assert_eq!(quick(&[&text]), ["the files become too large when anchors and extends are followed"]);
+    assert_eq!(quick(&[&text]), ["the files are too large after resolving anchors and extends"]);
     let text = format!("services:\n  a:\n    image: a\n    command: [{}]\n", "$BIG,".repeat(1_000));
     assert!(quick(&[&text])[0].contains("bytes of text"));
     let items: String = (0..5_000).map(|n| format!("{n},")).collect();
@@ -63,7 +63,7 @@ fn anchors_extends_and_variables_blow_nothing_up() {
     for n in 1..100 {
         chain += &format!("  s{n}: {{extends: s0}}\n");
     }
-    assert_eq!(quick(&[&chain]), ["the services become too large when extends is followed"]);
+    assert_eq!(quick(&[&chain]), ["the services are too large after resolving extends"]);
     let mut deep = "services:\n  s0: {image: a}\n".to_owned();
     for n in 1..150 {
         deep += &format!("  s{n}: {{extends: s{}}}\n", n - 1);
@@ -76,7 +76,7 @@ fn anchors_extends_and_variables_blow_nothing_up() {
     let given = Given { env_files: map(&[("a.env", &file)]), ..Given::default() };
     let services: String = (0..40).map(|n| format!("  s{n}: {{image: a, env_file: a.env}}\n")).collect();
     let problems = given.parse(&[&format!("services:\n{services}")]).unwrap_err();
-    assert_eq!(problems[0].text, "the variables of all services have more than 8 MiB");
+    assert_eq!(problems[0].text, "the variables of all services exceed 8 MiB");
     let nested = format!("services: {}", "[".repeat(10_000));
     assert!(!quick(&[&nested]).is_empty());
 }

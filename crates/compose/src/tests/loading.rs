@@ -107,5 +107,5 @@ volumes: {bound: {driver_opts: {type: none, o: bind, device: ./c}}}";
 fn hundreds_of_warnings_do_not_hide_an_error() {
     let names: Vec<_> = (0..300).map(|number| format!("V{number}")).collect();
     let said = errors(&format!("environment: [{}]\ndepends_on: [gone]", names.join(",")));
-    assert_eq!(said[0], "there is no service \"gone\"");
+    assert_eq!(said[0], "undefined service \"gone\"");
 }

@@ -28,7 +28,7 @@ fn volumes_are_named_in_both_forms() {
     }
     assert!(errors("volumes: [\"gone:/data\"]")[0].contains("top-level volumes"));
     assert!(errors("volumes: [\"data:data\"]")[0].contains("not an absolute path"));
-    assert!(errors("volumes: [\"data:/\"]")[0].contains("whole container"));
+    assert!(errors("volumes: [\"data:/\"]")[0].contains("container root"));
     assert!(warnings("volumes: [./a:/a, ./b:/a/]")[0].contains("a later mount has the same target"));
     assert!(errors("volumes: [\"data:/a:b:c\"]")[0].contains("too many colons"));
 }
@@ -49,7 +49,7 @@ fn absolute_bind_mounts_need_host_access() {
     let long = "volumes:\n  - {type: bind, source: /srv/a, target: /srv}\nx-muster: {allow_host_paths: true}";
     assert_eq!(container(long).mounts, mount(false, false));
     let socket = "volumes: [\"/var/run/docker.sock:/s\"]\nx-muster: {allow_host_paths: true}";
-    assert!(warnings(socket).iter().any(|text| text.contains("gives the container the whole host")));
+    assert!(warnings(socket).iter().any(|text| text.contains("gives the container full access to the host")));
     let top = format!("{}x-muster: {{allow_host_paths: yes}}\n", web("volumes: [\"/srv:/srv\"]"));
     assert!(one(project(&[&top])).allow_host_paths);
 }
@@ -74,7 +74,7 @@ fn secrets_and_configurations_are_mounted_as_files() {
     assert_eq!(container("configs: [conf]").mounts, config("/conf"));
     assert_eq!(container("configs:\n  - {source: conf, target: /etc/c}").mounts, config("/etc/c"));
     assert!(errors("secrets: [gone]")[0].contains("top-level secrets"));
-    assert!(errors("configs:\n  - {target: /a}")[0].contains("has no source"));
+    assert!(errors("configs:\n  - {target: /a}")[0].contains("missing source"));
 }
 
 #[test]

@@ -55,20 +55,20 @@ networks: {back: {priority: 10}}");
     let said = lines(&project(&[&text]).warnings);
     let expected = [
         "compose.yaml:7:23: warning: services.web.deploy.update_config.parallelism: replicas are updated one at a time",
-        "compose.yaml:7:39: warning: services.web.deploy.update_config.delay: the next replica follows when the one before \
-         is ready",
-        "compose.yaml:8:7: warning: services.web.deploy.labels: labels of a service are not kept; labels: beside it go to \
-         the containers",
-        "compose.yaml:9:23: warning: services.web.networks.back.priority: networks are joined all at once",
+        "compose.yaml:7:39: warning: services.web.deploy.update_config.delay: each replica is updated as \
+         soon as the previous one is ready",
+        "compose.yaml:8:7: warning: services.web.deploy.labels: service labels are not stored; use the \
+         service's labels: for container labels",
+        "compose.yaml:9:23: warning: services.web.networks.back.priority: all networks are attached at once",
     ];
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
-    assert!(errors("container_name: x\nscale: 2")[0].contains("cannot have one name"));
+    assert!(errors("container_name: x\nscale: 2")[0].contains("cannot share a container name"));
 }
 
 #[test]
 fn values_of_the_wrong_kind_are_named() {
     for (lines, reason) in [
-        ("image: [a]", "the key \"image\" occurs twice"),
+        ("image: [a]", "duplicate key \"image\""),
         ("ports: 80:80", "must be a list, not a single value"),
         ("environment: a", "must be a map of keys and values, not a single value"),
         ("environment: [[a]]", "must be a string, not a list"),
@@ -87,9 +87,9 @@ fn values_of_the_wrong_kind_are_named() {
         ("extra_hosts: ['a=b']", "is not an IP address"),
         ("cap_add: [FLY]", "is not a Linux capability"),
         ("security_opt: ['secomp:unconfined']", "invalid security option"),
-        ("sysctls: {vm.swappiness: 1}", "setting of the whole host"),
+        ("sysctls: {vm.swappiness: 1}", "host-wide setting"),
         ("ulimits: {nofiles: 1}", "is not a ulimit name such as nofile"),
-        ("ulimits: {nofile: {soft: 2, hard: 1}}", "above the hard one"),
+        ("ulimits: {nofile: {soft: 2, hard: 1}}", "exceeds the hard limit"),
         ("ulimits: {nofile: {soft: 2}}", "needs both soft and hard"),
         ("logging: {options: {max-size: big}}", "is not a valid size"),
         ("labels: {muster.host: a}", "are reserved"),
@@ -99,8 +99,8 @@ fn values_of_the_wrong_kind_are_named() {
             "inside the volume",
         ),
         ("depends_on: {web: {condition: running}}", "invalid condition"),
-        ("volumes: [{type: cluster, source: a, target: /a}]", "volume, tmpfs and bind are"),
-        ("volumes: [{source: a, target: /a}]", "has no type"),
+        ("volumes: [{type: cluster, source: a, target: /a}]", "use volume, tmpfs or bind"),
+        ("volumes: [{source: a, target: /a}]", "missing type"),
         ("secrets: [{source: key, mode: '99'}]", "is not a valid mode"),
         ("cpus: lots", "is not a valid CPU count"),
         ("mem_limit: lots", "is not a valid size"),
@@ -120,8 +120,9 @@ fn images_must_be_there_and_be_names() {
         [
             "compose.yaml:2:3: error: services.a: has no image",
             "compose.yaml:3:3: error: services.b: has no image",
-            "compose.yaml:4:7: error: services.c.image: \"A\" is no repository: parts between / have lower-case letters and \
-             digits, with one . one or two _ or any number of - between them",
+            "compose.yaml:4:7: error: services.c.image: invalid repository \"A\"; each path component \
+             must be lowercase letters and digits, separated by one dot, one or two underscores, or \
+             hyphens",
             "compose.yaml:5:7: error: services.d.image: an image must not be empty",
         ]
     );

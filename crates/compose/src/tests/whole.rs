@@ -33,7 +33,7 @@ fn a_port_of_the_host_leads_to_one_service() {
     image: x
     ports: [\"127.0.0.1:80:8080\", \"53:53\"]
 ";
-    let expected = "compose.yaml:7:13: error: services.b.ports[0]: port 80/tcp of the host is taken by \"a\"";
+    let expected = "compose.yaml:7:13: error: services.b.ports[0]: host port 80/tcp is already used by \"a\"";
     assert_eq!(said(text), [expected]);
     let apart = "services:
   a:
@@ -57,8 +57,8 @@ fn whoever_waits_for_health_needs_a_check() {
         )
     };
     assert_eq!(project(&[&text(", healthcheck: {test: a}")]).warnings, []);
-    assert!(project(&[&text("")]).warnings[0].text.contains("has no healthcheck here"));
-    assert!(said(&text(", healthcheck: {disable: true}"))[0].contains("is switched off"));
+    assert!(project(&[&text("")]).warnings[0].text.contains("has no healthcheck; unless"));
+    assert!(said(&text(", healthcheck: {disable: true}"))[0].contains("\" is disabled"));
 }
 
 #[test]

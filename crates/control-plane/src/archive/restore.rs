@@ -62,7 +62,7 @@ fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restor
     let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(file)));
     let damaged = |reason: String| ArchiveError::Damaged { path: path.to_owned(), reason };
     let mut entries = archive.entries().map_err(|error| damaged(error.to_string()))?;
-    let broken = |error: std::io::Error| damaged(format!("it cannot be unpacked ({error})"));
+    let broken = |error: std::io::Error| damaged(format!("cannot unpack it ({error})"));
     let first = entries.next().ok_or_else(|| damaged("it is empty".to_owned()))?.map_err(broken)?;
     let manifest = manifest(first, path)?;
     if let (Some(key_file), Some(wanted)) = (key_file, &manifest.key_id) {
@@ -75,7 +75,7 @@ fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restor
         let name = entry.path_bytes().into_owned();
         let place = left.iter().position(|file| file.name.as_bytes() == &name[..]);
         let (Some(place), true) = (place, entry.header().entry_type().is_file()) else {
-            return Err(damaged(format!("{:?} does not belong in it", String::from_utf8_lossy(&name))));
+            return Err(damaged(format!("unexpected entry {:?}", String::from_utf8_lossy(&name))));
         };
         write(&mut entry, &left.swap_remove(place), staging, path)?;
     }
@@ -92,24 +92,24 @@ fn read_end(rest: impl Read) -> std::io::Result<()> {
     rest.take(MAX_PADDING + 1).read_to_end(&mut padding)?;
     match padding.len() as u64 <= MAX_PADDING && padding.iter().all(|byte| *byte == 0) {
         true => Ok(()),
-        false => Err(std::io::Error::other("something follows its end")),
+        false => Err(std::io::Error::other("trailing data after the archive")),
     }
 }
 
 fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifest, ArchiveError> {
     let damaged = |reason: &str| ArchiveError::Damaged { path: path.to_owned(), reason: reason.to_owned() };
     if entry.path_bytes() != MANIFEST.as_bytes() || entry.size() > MAX_MANIFEST {
-        return Err(damaged("it does not begin with a manifest"));
+        return Err(damaged("the first entry is not a manifest"));
     }
     let mut text = Vec::new();
-    entry.read_to_end(&mut text).map_err(|_| damaged("its manifest breaks off"))?;
+    entry.read_to_end(&mut text).map_err(|_| damaged("truncated manifest"))?;
     let manifest: Manifest = match serde_json::from_slice(&text) {
         Ok(manifest) => manifest,
-        Err(_) => return Err(damaged("its manifest makes no sense")),
+        Err(_) => return Err(damaged("invalid manifest")),
     };
     // They are shown, and are nothing but a version and a number.
     if label(&manifest.build, 64).is_err() || manifest.key_id.iter().any(|id| label(id, 64).is_err()) {
-        return Err(damaged("its manifest makes no sense"));
+        return Err(damaged("invalid manifest"));
     }
     if manifest.format != FORMAT {
         let Manifest { format: found, build, .. } = manifest;
@@ -121,7 +121,7 @@ fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifes
         || names.len() != manifest.files.len()
         || !manifest.files.iter().any(|file| file.name == DATABASE)
     {
-        return Err(damaged("its manifest names other files than a back-up has"));
+        return Err(damaged("the manifest lists unexpected files"));
     }
     Ok(manifest)
 }
@@ -137,16 +137,17 @@ fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) ->
     loop {
         let read = from
             .read(&mut buffer)
-            .map_err(|error| damaged(format!("{} breaks off ({error})", entry.name)))?;
+            .map_err(|error| damaged(format!("{} is truncated ({error})", entry.name)))?;
         if read == 0 {
             break;
         }
-        left = left.checked_sub(read as u64).ok_or_else(|| damaged(format!("{} is too long", entry.name)))?;
+        left =
+            left.checked_sub(read as u64).ok_or_else(|| damaged(format!("{} is too large", entry.name)))?;
         digest.update(&buffer[..read]);
         file.write_all(&buffer[..read]).map_err(at("write", &to))?;
     }
     if left > 0 || hex::encode(digest.finalize()) != entry.sha256 {
-        return Err(damaged(format!("{} differs from its checksum", entry.name)));
+        return Err(damaged(format!("checksum mismatch in {}", entry.name)));
     }
     file.sync_all().map_err(at("write", &to))
 }
@@ -154,8 +155,11 @@ fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) ->
 fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restored, ArchiveError> {
     let copy = DatabaseCopy::open(&staging.join(DATABASE))?;
     if copy.schema() != manifest.schema {
-        let reason =
-            format!("its manifest speaks of schema {}, its database has {}", manifest.schema, copy.schema());
+        let reason = format!(
+            "the manifest declares schema {}, but the database has {}",
+            manifest.schema,
+            copy.schema()
+        );
         return Err(ArchiveError::Damaged { path: archive.to_owned(), reason });
     }
     let counts = copy.counts()?;

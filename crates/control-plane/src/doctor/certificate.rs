@@ -21,17 +21,17 @@ pub(super) fn look(subject: &Subject) -> Vec<Finding> {
     let der = match CertificateDer::from_pem_file(&path).map_err(|error| error.to_string()) {
         Ok(der) => der,
         Err(_) if subject.tls_cert.is_none() => {
-            return vec![Finding::skipped(check, format!("there is no {} yet", path.display()))];
+            return vec![Finding::skipped(check, format!("{} does not exist yet", path.display()))];
         }
         Err(reason) => {
-            let advice = "name a file with the chain in PEM, the server's own certificate first";
+            let advice = "pass a PEM certificate chain with the server certificate first";
             return vec![Finding::failed(check, format!("--tls-cert: {}: {reason}", path.display()), advice)];
         }
     };
     let Ok((_, certificate)) = X509Certificate::from_der(&der) else {
         return vec![Finding::failed(
             check,
-            format!("{} holds no certificate", path.display()),
+            format!("no certificate in {}", path.display()),
             "replace the file",
         )];
     };
@@ -46,13 +46,13 @@ fn end(check: &'static str, path: &Path, certificate: &X509Certificate<'_>) -> F
     let left = certificate.validity().not_after.timestamp() - OffsetDateTime::now_utc().unix_timestamp();
     let days = left.div_euclid(86_400);
     let shown = path.display();
-    let advice = "get another and put it in the place of this one; a running server reads it within a minute";
+    let advice = "renew it and replace the file; a running server reloads it within a minute";
     if left <= 0 {
-        Finding::failed(check, format!("{shown} ended {} days ago", -days), advice)
+        Finding::failed(check, format!("{shown} expired {} days ago", -days), advice)
     } else if days < SOON_DAYS {
-        Finding::warning(check, format!("{shown} ends in {days} days"), advice)
+        Finding::warning(check, format!("{shown} expires in {days} days"), advice)
     } else {
-        Finding::ok(check, format!("{shown} is good for {days} days"))
+        Finding::ok(check, format!("{shown} is valid for {days} days"))
     }
 }
 
@@ -62,7 +62,7 @@ fn names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
     let host = match public_url(url) {
         Ok(url) => url.host,
         Err(error) => {
-            return Finding::failed(check, error.to_string(), "write it as https://muster.example.org");
+            return Finding::failed(check, error.to_string(), "use a URL like https://muster.example.org");
         }
     };
     let extension = certificate.subject_alternative_name().ok().flatten();
@@ -70,10 +70,14 @@ fn names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
         .map(|extension| extension.value.general_names.iter().filter_map(name).collect())
         .unwrap_or_default();
     if names.iter().any(|name| covers(name, &host)) {
-        return Finding::ok(check, format!("the certificate is for {host}"));
+        return Finding::ok(check, format!("the certificate is valid for {host}"));
     }
-    let finding = format!("the certificate is for {}, and not for {host} of --public-url", names.join(", "));
-    Finding::failed(check, finding, "get one for that name, or set --public-url to one of these")
+    let finding = format!("the certificate is valid for {}, not for {host} (--public-url)", names.join(", "));
+    Finding::failed(
+        check,
+        finding,
+        "get a certificate for that name, or set --public-url to one of these names",
+    )
 }
 
 fn name(name: &GeneralName<'_>) -> Option<String> {

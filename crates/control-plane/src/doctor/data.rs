@@ -27,7 +27,7 @@ pub(super) fn look(subject: &Subject) -> Data {
     let directory = &subject.data_dir;
     let mut findings = vec![room(directory)];
     if !directory.is_dir() {
-        let text = format!("there is no data directory {}", directory.display());
+        let text = format!("data directory {} does not exist", directory.display());
         findings.push(missing(subject, &text));
         findings.extend(["database", "key file"].map(|check| Finding::skipped(check, &*text)));
         return Data { findings, server_runs: false };
@@ -35,7 +35,7 @@ pub(super) fn look(subject: &Subject) -> Data {
     findings.push(permissions(directory));
     let path = directory.join(DATABASE);
     if !path.exists() {
-        let text = format!("there is no database in {} yet", directory.display());
+        let text = format!("no database in {} yet", directory.display());
         findings.extend(["database", "key file"].map(|check| Finding::skipped(check, &*text)));
         return Data { findings, server_runs: false };
     }
@@ -49,19 +49,19 @@ pub(super) fn look(subject: &Subject) -> Data {
 fn missing(subject: &Subject, text: &str) -> Finding {
     let check = "data directory";
     if subject.data_dir.exists() {
-        let text = format!("{} is no directory", subject.data_dir.display());
-        return Finding::failed(check, text, "name the server's data directory with --data-dir");
+        let text = format!("{} is not a directory", subject.data_dir.display());
+        return Finding::failed(check, text, "pass the server's data directory with --data-dir");
     }
     match subject.is_data_dir_named {
         true => Finding::failed(
             check,
             text,
-            "correct --data-dir (or MUSTER_DATA_DIR); before its first start a server has none",
+            "check --data-dir (or MUSTER_DATA_DIR); the server creates the directory on first start",
         ),
         false => Finding::warning(
             check,
             text,
-            "if a server runs on this machine, name its data directory with --data-dir",
+            "if a server runs on this machine, pass its data directory with --data-dir",
         ),
     }
 }
@@ -71,16 +71,16 @@ fn room(directory: &Path) -> Finding {
     let check = "disk";
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let Some(place) = absolute.ancestors().find(|place| place.exists()) else {
-        return Finding::skipped(check, "there is no such place");
+        return Finding::skipped(check, "the path does not exist");
     };
     let Ok(disk) = nix::sys::statvfs::statvfs(place) else {
-        return Finding::skipped(check, format!("the disk of {} cannot be asked", place.display()));
+        return Finding::skipped(check, format!("cannot get the free disk space of {}", place.display()));
     };
     let bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
-    let text = format!("{} MiB are free at {}", bytes / 1024 / 1024, place.display());
+    let text = format!("{} MiB free at {}", bytes / 1024 / 1024, place.display());
     match bytes {
-        ..NO_ROOM => Finding::failed(check, text, "free some room: the database cannot be written"),
-        NO_ROOM..LITTLE_ROOM => Finding::warning(check, text, "free some room before the database needs it"),
+        ..NO_ROOM => Finding::failed(check, text, "free up disk space: the database cannot be written"),
+        NO_ROOM..LITTLE_ROOM => Finding::warning(check, text, "free up disk space before it runs out"),
         _ => Finding::ok(check, text),
     }
 }
@@ -89,22 +89,20 @@ fn permissions(directory: &Path) -> Finding {
     let check = "data directory";
     let shown = directory.display();
     match fs::metadata(directory).map(|data| data.permissions().mode() & 0o777) {
-        Err(error) => Finding::failed(
-            check,
-            format!("{shown} cannot be read: {error}"),
-            "run this as the server's user",
-        ),
+        Err(error) => {
+            Finding::failed(check, format!("cannot read {shown}: {error}"), "run this as the server's user")
+        }
         Ok(mode) if mode & 0o077 != 0 => Finding::warning(
             check,
-            format!("{shown} can be used by others (mode {mode:03o})"),
+            format!("{shown} is accessible to other users (mode {mode:03o})"),
             format!("run chmod 700 {shown}"),
         ),
         Ok(_) if nix::unistd::access(directory, nix::unistd::AccessFlags::W_OK).is_err() => Finding::failed(
             check,
-            format!("{shown} cannot be written by this user"),
-            "run this, and the server, as the user who owns it",
+            format!("{shown} is not writable by this user"),
+            "run this command and the server as the directory's owner",
         ),
-        Ok(_) => Finding::ok(check, format!("{shown} is private and can be written")),
+        Ok(_) => Finding::ok(check, format!("{shown} is private and writable")),
     }
 }
 
@@ -121,21 +119,21 @@ fn database(path: &Path, server_runs: bool) -> Finding {
     let shown = path.display();
     match examine(path, server_runs) {
         Ok((None, schema)) => {
-            let used = if server_runs { "a server is running on it" } else { "no server is running on it" };
-            Finding::ok(check, format!("{shown} is whole (schema {schema}), {used}"))
+            let used = if server_runs { "in use by a running server" } else { "not in use by a server" };
+            Finding::ok(check, format!("{shown} is intact (schema {schema}), {used}"))
         }
         Ok((Some(fault), _)) => {
-            let advice = "stop the server, keep the file aside, and restore a back-up: muster restore";
-            Finding::failed(check, format!("{shown} is damaged: {fault}"), advice)
+            let advice = "stop the server, move the file aside, and restore a backup: muster restore";
+            Finding::failed(check, format!("{shown} is corrupt: {fault}"), advice)
         }
         Err(error) => {
             let advice = match &error {
-                StoreError::Busy(_) => "find who else has the file open (fuser), and end it",
+                StoreError::Busy(_) => "find the process that has the file open (fuser) and stop it",
                 StoreError::NewerSchema { .. } => {
-                    "run the newer version, or go back to the copy that it names"
+                    "run the newer version, or restore the pre-upgrade backup named in the error"
                 }
                 StoreError::Damaged { .. } | StoreError::NotOurs { .. } => {
-                    "keep the file aside and restore a back-up: muster restore"
+                    "move the file aside and restore a backup: muster restore"
                 }
                 _ => "run this as the server's user; see the error",
             };
@@ -159,16 +157,16 @@ fn key(subject: &Subject, database: &Path) -> Finding {
     let path = subject.key_file.clone().unwrap_or_else(|| subject.data_dir.join("master.key"));
     let wanted = DatabaseCopy::open(database).and_then(|copy| copy.setting(KEY_ID));
     match wanted {
-        Err(_) => Finding::skipped(check, "the database does not say which key it needs"),
-        Ok(None) => Finding::skipped(check, "the database holds no secrets yet"),
+        Err(_) => Finding::skipped(check, "cannot read the key ID from the database"),
+        Ok(None) => Finding::skipped(check, "the database has no secrets yet"),
         Ok(Some(wanted)) => match MasterKey::load(&path, &wanted) {
             Ok(key) => {
-                Finding::ok(check, format!("{} holds the key that is needed ({})", path.display(), key.id()))
+                Finding::ok(check, format!("{} contains the required key ({})", path.display(), key.id()))
             }
             Err(error) => Finding::failed(
                 check,
                 error.to_string(),
-                "bring the key file back; without it the secrets in the database are lost",
+                "restore the key file; without it the secrets in the database are lost",
             ),
         },
     }

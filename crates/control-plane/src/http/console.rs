@@ -23,7 +23,7 @@ pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Respo
     let path = uri.path().trim_start_matches('/');
     // Whoever asks for the API is a program, which a page would only confuse.
     if path.split('/').next().is_some_and(|first| first.eq_ignore_ascii_case("api")) {
-        return ApiError::not_found(format!("there is no resource {}", uri.path())).into_response();
+        return ApiError::not_found(format!("resource {} not found", uri.path())).into_response();
     }
     if !matches!(method, Method::GET | Method::HEAD) {
         return ApiError::method_not_allowed().into_response();
@@ -33,7 +33,7 @@ pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Respo
     }
     if path.starts_with("assets/") {
         // A page of an older build asks for a file that is gone: a page instead would only confuse it.
-        return ApiError::not_found(format!("there is no file {}", uri.path())).into_response();
+        return ApiError::not_found(format!("file {} not found", uri.path())).into_response();
     }
     match Files::get("index.html") {
         Some(index) => file("index.html", index, &headers),

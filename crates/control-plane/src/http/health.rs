@@ -39,15 +39,15 @@ pub(super) async fn readyz(State(context): State<Context>) -> Result<&'static st
 }
 
 async fn look(context: &Context) -> Result<(), String> {
-    let said = |error: store::StoreError| format!("the database does not work: {error}");
+    let said = |error: store::StoreError| format!("database unavailable: {error}");
     context.base.store.setting("ready").await.map_err(said)?;
     if context.fleet.metrics().writes_failing() {
-        return Err("the database takes no writes".to_owned());
+        return Err("the database is not accepting writes".to_owned());
     }
     let room = context.base.store.free_space().await.map_err(said)?;
     if room < MIN_ROOM {
         return Err(format!(
-            "the disk that holds the database is full: {} KiB are left, {} are needed",
+            "the database disk is full: {} KiB free, {} required",
             room / 1024,
             MIN_ROOM / 1024
         ));

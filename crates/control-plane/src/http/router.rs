@@ -73,6 +73,6 @@ async fn method_not_allowed() -> ApiError {
 async fn in_time(request: Request, next: Next) -> Response {
     match tokio::time::timeout(TIMEOUT, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => ApiError::unavailable("the answer took too long", Duration::from_secs(5)).into_response(),
+        Err(_) => ApiError::unavailable("the request timed out", Duration::from_secs(5)).into_response(),
     }
 }

@@ -53,7 +53,7 @@ impl Snapshot {
             ("disconnected", agents.disconnected),
             ("replaced", agents.replaced),
         ];
-        page.gauges("muster_agents", "Agents that are known, by state", "state", states)?;
+        page.gauges("muster_agents", "Known agents, by state", "state", states)?;
         let live = agents.connected + agents.silent;
         let healths = [
             ("healthy", agents.healthy),
@@ -63,32 +63,27 @@ impl Snapshot {
         page.gauges("muster_agents_health", "Connected and silent agents, by health", "health", healths)?;
         let configs =
             ConfigState::ALL.map(|state| (state.as_str(), self.configs.get(&state).copied().unwrap_or(0)));
-        page.gauges("muster_agents_config", "Agents, by state of their configuration", "state", configs)?;
+        page.gauges("muster_agents_config", "Agents, by configuration state", "state", configs)?;
         let sessions = [("websocket", self.sessions[0]), ("http", self.sessions[1])];
-        page.gauges("muster_opamp_sessions", "Live sessions of agents, by transport", "transport", sessions)?;
+        page.gauges("muster_opamp_sessions", "Active agent sessions, by transport", "transport", sessions)?;
         let websockets = self.fleet.websockets() as u64;
-        page.gauge("muster_opamp_websockets", "WebSockets that are open", websockets as f64)?;
+        page.gauge("muster_opamp_websockets", "Open WebSocket connections", websockets as f64)?;
         let enrolments = OUTCOMES.iter().zip(&self.fleet.counters().enrolments);
         let enrolments = enrolments.map(|(word, count)| (*word, count.load(Ordering::Relaxed)));
-        page.counters(
-            "muster_enrolments",
-            "Agents that asked to be let in, by outcome",
-            "outcome",
-            enrolments,
-        )
+        page.counters("muster_enrolments", "Agent enrolment attempts, by outcome", "outcome", enrolments)
     }
 
     fn hosting(&self, page: &mut Page<'_>) -> fmt::Result {
         let Hosting { hosts, adopting, without_engine, services, wanted, ready, deployments } = &self.hosting;
         page.gauges("muster_hosts", "Hosts, by state", "state", hosts.iter().copied())?;
-        let adopts = "Hosts that remove nothing until an operator says so";
+        let adopts = "Hosts with removals suspended until an operator allows them";
         page.gauge("muster_hosts_adopting", adopts, *adopting as f64)?;
-        let lacks = "Hosts that are connected and have no container engine that answers";
+        let lacks = "Connected hosts whose container engine is not responding";
         page.gauge("muster_hosts_without_engine", lacks, *without_engine as f64)?;
         page.gauges("muster_services", "Services, by state", "state", services.iter().copied())?;
         let replicas = [("wanted", *wanted), ("ready", *ready)];
-        page.gauges("muster_replicas", "Replicas that are wanted, and that work", "state", replicas)?;
-        let help = "Deployments that came to an end, by outcome";
+        page.gauges("muster_replicas", "Desired and ready replicas", "state", replicas)?;
+        let help = "Finished deployments, by outcome";
         page.counters("muster_deployments", help, "outcome", deployments.iter().copied())
     }
 
@@ -97,13 +92,11 @@ impl Snapshot {
         type Line = (&'static str, &'static str, fn(&Flow) -> &Count);
         let flows: [Line; 6] = [
             ("muster_opamp_messages_received", "Messages from agents", |flow| &flow.messages_in),
-            ("muster_opamp_received_bytes", "Bytes of messages from agents, unpacked", |flow| &flow.bytes_in),
+            ("muster_opamp_received_bytes", "Uncompressed bytes received from agents", |flow| &flow.bytes_in),
             ("muster_opamp_messages_sent", "Messages to agents", |flow| &flow.messages_out),
-            ("muster_opamp_sent_bytes", "Bytes of messages to agents, unpacked", |flow| &flow.bytes_out),
-            ("muster_opamp_reports", "Messages that changed what is known of an agent", |flow| &flow.reports),
-            ("muster_opamp_heartbeats", "Messages that were processed and changed nothing", |flow| {
-                &flow.heartbeats
-            }),
+            ("muster_opamp_sent_bytes", "Uncompressed bytes sent to agents", |flow| &flow.bytes_out),
+            ("muster_opamp_reports", "Messages that changed an agent's state", |flow| &flow.reports),
+            ("muster_opamp_heartbeats", "Messages processed without a state change", |flow| &flow.heartbeats),
         ];
         let traffic = self.fleet.traffic();
         for (name, help, of) in flows {
@@ -111,53 +104,49 @@ impl Snapshot {
             page.counters(name, help, "transport", values)?;
         }
         let refused = Reason::ALL.map(|reason| (reason.as_str(), traffic.refused(reason).get()));
-        page.counters("muster_opamp_refused", "Requests and messages that were refused", "reason", refused)
+        page.counters("muster_opamp_refused", "Rejected requests and messages", "reason", refused)
     }
 
     fn store(&self, page: &mut Page<'_>) -> fmt::Result {
         page.gauge(
             "muster_write_behind_bytes",
-            "Reported bytes that wait for the database",
+            "Reported bytes waiting to be written to the database",
             self.waiting_bytes as f64,
         )?;
         page.gauge(
             "muster_write_behind_age_seconds",
-            "How long the oldest change waits for the database",
+            "Age of the oldest unwritten change",
             self.waiting_for.as_secs_f64(),
         )?;
         let failing = f64::from(u8::from(self.is_failing));
-        page.gauge("muster_write_behind_failing", "1 while the database takes no writes", failing)?;
+        page.gauge("muster_write_behind_failing", "1 while the database is not accepting writes", failing)?;
         let batch = &self.fleet.counters().batch;
         page.metric("muster_store_batch_seconds", "Time to write a batch of changes", batch)?;
         let enrolment = &self.fleet.counters().enrolment;
         page.metric(
             "muster_store_enrolment_seconds",
-            "Time until an agent is enrolled, on the disk",
+            "Time to enrol an agent and commit it to disk",
             enrolment,
         )?;
         let files = [("database", self.database_bytes), ("log", self.log_bytes)];
-        page.gauges("muster_database_bytes", "Size of the database's files", "file", files)?;
-        page.gauge(
-            "muster_disk_free_bytes",
-            "Room on the disk that holds the database",
-            self.free_bytes as f64,
-        )
+        page.gauges("muster_database_bytes", "Size of the database files", "file", files)?;
+        page.gauge("muster_disk_free_bytes", "Free space on the database disk", self.free_bytes as f64)
     }
 
     fn people(&self, page: &mut Page<'_>) -> fmt::Result {
-        page.gauge("muster_event_streams", "Consoles that follow changes", self.event_streams as f64)?;
+        page.gauge("muster_event_streams", "Open console event streams", self.event_streams as f64)?;
         let failed = self.logins_failed;
-        page.metric("muster_logins_failed", "Logins that failed", &ConstCounter::new(failed))?;
+        page.metric("muster_logins_failed", "Failed logins", &ConstCounter::new(failed))?;
         if let Some(ends) = self.certificate_ends {
             page.gauge(
                 "muster_certificate_end_seconds",
-                "When the server's certificate ends, since 1970",
+                "Server certificate expiry as a Unix timestamp",
                 ends as f64,
             )?;
         }
         page.gauges(
             "muster_build_info",
-            "The version, as a label of the value 1",
+            "Constant 1, labelled with the version",
             "version",
             [(&*self.version, 1)],
         )
@@ -166,12 +155,16 @@ impl Snapshot {
     fn process(&self, page: &mut Page<'_>) -> fmt::Result {
         let process = &self.process;
         let cpu = ConstCounter::new(process.cpu.as_secs_f64());
-        page.metric("process_cpu_seconds", "Time on processors, user and system", &cpu)?;
+        page.metric("process_cpu_seconds", "User and system CPU time", &cpu)?;
         page.gauge("process_resident_memory_bytes", "Resident memory", process.resident as f64)?;
         page.gauge("process_open_fds", "Open file descriptors", process.open_fds as f64)?;
-        page.gauge("process_max_fds", "How many file descriptors may be open", process.max_fds as f64)?;
+        page.gauge("process_max_fds", "Maximum number of open file descriptors", process.max_fds as f64)?;
         let started = self.started.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        page.gauge("process_start_time_seconds", "When the server started, since 1970", started.as_secs_f64())
+        page.gauge(
+            "process_start_time_seconds",
+            "Server start time as a Unix timestamp",
+            started.as_secs_f64(),
+        )
     }
 }
 

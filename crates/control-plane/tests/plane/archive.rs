@@ -83,7 +83,7 @@ async fn a_key_that_is_missing_or_another_is_named_before_anything_is_written() 
     let other = place.path().join("other");
     some_data(&other).await;
     let wrong = restore(&file, &new, Some(&other.join("master.key"))).unwrap_err().to_string();
-    assert!(wrong.contains(&made.key_id.unwrap()) && wrong.contains("sealed with key"), "{wrong}");
+    assert!(wrong.contains(&made.key_id.unwrap()) && wrong.contains("encrypted with key"), "{wrong}");
     let missing = restore(&file, &new, Some(&other.join("nothing"))).unwrap_err().to_string();
     assert!(missing.contains("is missing"), "{missing}");
     assert!(!new.exists());
@@ -132,23 +132,23 @@ async fn an_archive_that_is_damaged_or_was_tampered_with_leaves_nothing_behind()
     // The last eight bytes are the checksum and the length of the whole.
     for length in [0, 5, 100, bytes.len() / 2, bytes.len() - 20, bytes.len() - 8, bytes.len() - 1] {
         fs::write(&bad, &bytes[..length]).unwrap();
-        refuse(&format!("{length} bytes"), "is no whole back-up");
+        refuse(&format!("{length} bytes"), "is not a valid backup");
     }
     fs::write(&bad, b"something else entirely, which is no archive at all").unwrap();
-    refuse("a text", "is no whole back-up");
+    refuse("a text", "is not a valid backup");
     rewrite(&file, &bad, |name, content| {
         if name == "muster.db" {
             content[5000] ^= 1;
         }
     });
-    refuse("a bit", "differs from its checksum");
+    refuse("a bit", "checksum mismatch");
     for evil in ["../evil", "/tmp/muster-evil", "a/../../evil", "master.key"] {
         rewrite(&file, &bad, |name, _| {
             if name == "ca.pem" {
                 evil.clone_into(name);
             }
         });
-        refuse(evil, "does not belong in it");
+        refuse(evil, "unexpected entry");
         rewrite(&file, &bad, |name, content| {
             if name == "manifest.json" {
                 let text = String::from_utf8(content.clone()).unwrap().replace("ca.pem", evil);
@@ -157,7 +157,7 @@ async fn an_archive_that_is_damaged_or_was_tampered_with_leaves_nothing_behind()
                 evil.clone_into(name);
             }
         });
-        refuse(evil, "names other files than a back-up has");
+        refuse(evil, "lists unexpected files");
     }
     rewrite(&file, &bad, |name, content| {
         if name == "manifest.json" {
@@ -170,7 +170,7 @@ async fn an_archive_that_is_damaged_or_was_tampered_with_leaves_nothing_behind()
     let checksum = wrong.len() - 8;
     wrong[checksum] ^= 1;
     fs::write(&bad, &wrong).unwrap();
-    refuse("another checksum", "is no whole back-up");
+    refuse("another checksum", "is not a valid backup");
     rewrite(&file, &bad, |name, content| {
         if name == "manifest.json" {
             let mut manifest: serde_json::Value = serde_json::from_slice(content).unwrap();
@@ -178,7 +178,7 @@ async fn an_archive_that_is_damaged_or_was_tampered_with_leaves_nothing_behind()
             *content = serde_json::to_vec(&manifest).unwrap();
         }
     });
-    refuse("another schema", "speaks of schema 1, its database has ");
+    refuse("another schema", "declares schema 1, but the database has ");
     for build in ["\\u001b[2J", "1\\u202e", "", "1\\n2"] {
         rewrite(&file, &bad, |name, content| {
             if name == "manifest.json" {
@@ -188,7 +188,7 @@ async fn an_archive_that_is_damaged_or_was_tampered_with_leaves_nothing_behind()
                 *content = text.replace(from, &to).into_bytes();
             }
         });
-        refuse(build, "its manifest makes no sense");
+        refuse(build, "invalid manifest");
     }
 }
 

@@ -154,7 +154,7 @@ async fn a_rollout_that_makes_agents_ill_stops_and_one_that_is_aborted_stays_whe
     assert_eq!(paused["pause"]["kind"], "health lost");
     operator.done("POST", &format!("{path}/abort"), json!({ "reason": "it makes them ill" })).await;
     let (status, problem) = operator.call("POST", &format!("{path}/resume"), Value::Null).await;
-    assert_eq!((status, &problem["detail"]), (409, &json!("only a rollout that is paused can be resumed")));
+    assert_eq!((status, &problem["detail"]), (409, &json!("only a paused rollout can be resumed")));
     // Nobody else gets it, over a restart too.
     agents.clear();
     world.stop().await;

@@ -72,13 +72,13 @@ async fn req_9_lines_of_a_host_that_come_too_fast_are_left_out_and_that_is_said(
     let lines = found("a line in the place of others", async || {
         host.say(tail(1)).await;
         let (_, body) = api.call("GET", "/hosts/h1/log?limit=500", None).await;
-        body.to_string().contains("were dropped").then_some(body)
+        body.to_string().contains("lines dropped").then_some(body)
     })
     .await;
     let lines = lines["items"].as_array().unwrap();
     assert_eq!(lines.len(), HOST_LOG_LINES);
     let words = lines.iter().filter_map(|it| it["text"].as_str()).find(|it| it.contains("dropped")).unwrap();
-    assert!(words.ends_with(" lines were dropped: they came too fast"), "{words}");
+    assert!(words.ends_with(" lines dropped: log rate too high"), "{words}");
     world.stop().await;
 }
 

@@ -220,7 +220,7 @@ async fn what_a_connected_host_says_is_heard_now_also_that_its_engine_goes_and_c
 
     host.say(measured(None)).await;
     let without = with_engine(&api, None).await;
-    let none = "no container engine answers there: start it, or install Docker";
+    let none = "the container engine is not responding; start it, or install Docker";
     assert!(without["problems"].as_array().unwrap().contains(&none.into()), "{without}");
     let heard = |host: &Value| host["last_seen"].as_str().unwrap().to_owned();
     assert!(heard(&without) > heard(&first), "{without} {first}");

@@ -324,7 +324,7 @@ async fn a_deployment_reaches_the_host_is_done_when_it_runs_and_a_bad_one_goes_b
     let (status, plan) = api.call("POST", "/projects/shop/plan", Some(files(WEB))).await;
     assert_eq!(status, StatusCode::OK, "{plan}");
     let plan: Plan = serde_json::from_value(plan).unwrap();
-    assert!(plan.refusals[0].contains("there is no host yet"), "{:?}", plan.refusals);
+    assert!(plan.refusals[0].contains("no hosts yet"), "{:?}", plan.refusals);
     let (_, _, host) = api.live_host("h1").await;
 
     let (status, body) = api.deploy(WEB).await;

@@ -25,8 +25,8 @@ async fn a_deployment_whose_host_would_be_told_more_than_fits_is_refused_with_it
     let (_, _, host) = api.live_host("h1").await;
     let (status, body) = api.deploy(&heavy(20, 60)).await;
     assert_eq!(status, StatusCode::CONFLICT, "{body}");
-    let why = "web: h1 would have to be told 17.2 MiB in one message, 17.2 MiB of them for 20 replicas of this service, and \
-               14.0 MiB is the most: fewer replicas, or less in their variables, labels and files";
+    let why = "web: the desired state of h1 would be 17.2 MiB, including 17.2 MiB for 20 replicas of this \
+         service, but the limit is 14.0 MiB; use fewer replicas, or smaller variables, labels and files";
     assert_eq!(body["detail"], why, "{body}");
     assert!(host.seen.lock().unwrap().last().replicas.is_empty());
 
@@ -35,6 +35,6 @@ async fn a_deployment_whose_host_would_be_told_more_than_fits_is_refused_with_it
     let scale = json!({ "replicas": 20 });
     let (status, body) = api.call("POST", "/services/shop/web/scale", Some(scale)).await;
     assert_eq!(status, StatusCode::CONFLICT, "{body}");
-    assert!(body["detail"].as_str().unwrap().contains("would have to be told"), "{body}");
+    assert!(body["detail"].as_str().unwrap().contains("the desired state of"), "{body}");
     world.stop().await;
 }

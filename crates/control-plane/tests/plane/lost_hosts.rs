@@ -84,7 +84,7 @@ async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_the
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     testkit::until_async("its reason", async || {
         let service = api.service("web").await;
-        service.ready == 0 && service.waits_for.is_some_and(|it| it.contains("there is no host yet"))
+        service.ready == 0 && service.waits_for.is_some_and(|it| it.contains("no hosts yet"))
     })
     .await;
     // Neither the same files nor the same number is nothing to do now.
@@ -93,7 +93,7 @@ async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_the
         [api.deploy(&web(1, 2)).await, api.call("POST", "/services/shop/web/scale", Some(scale)).await]
     {
         assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-        assert!(refused["detail"].as_str().unwrap().contains("there is no host yet"), "{refused}");
+        assert!(refused["detail"].as_str().unwrap().contains("no hosts yet"), "{refused}");
     }
 
     let (_, _, _host) = api.live_host("h2").await;
@@ -149,7 +149,7 @@ async fn a_host_that_is_not_connected_says_so_at_once_and_when_it_was_also_after
     let host = api.host("h1").await;
     assert_eq!(host.state, "online", "it may be back in a moment");
     assert!(
-        host.problems.iter().any(|it| it.contains("its connection ended less than a minute ago")),
+        host.problems.iter().any(|it| it.contains("disconnected less than a minute ago")),
         "{:?}",
         host.problems
     );
@@ -258,7 +258,7 @@ async fn r26_a_volume_that_a_restored_server_does_not_know_is_taken_over_where_i
     assert_eq!(status, StatusCode::OK, "{patched}");
     testkit::until_async("its containers to go", async || {
         let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files(KEPT))).await;
-        plan["warnings"].to_string().contains("it is taken over with what is in it")
+        plan["warnings"].to_string().contains("with its data; it was unknown to this server")
     })
     .await;
     deployed(&api, KEPT).await;
@@ -268,7 +268,7 @@ async fn r26_a_volume_that_a_restored_server_does_not_know_is_taken_over_where_i
     assert_eq!(told, [(&volume.volume_id, &volume.name)]);
     assert!(first.seen.lock().unwrap().states.iter().all(|it| it.volumes.is_empty()));
     testkit::until_async("nothing to be unknown", async || {
-        !api.host("h2").await.problems.iter().any(|it| it.contains("does not know"))
+        !api.host("h2").await.problems.iter().any(|it| it.contains("unknown to this server"))
     })
     .await;
     world.stop().await;
@@ -288,7 +288,7 @@ async fn a_host_cannot_say_that_it_has_the_volume_of_a_project() {
     let host = forgotten(&world, &api, "h2", vec![said, mine.clone()]).await;
     testkit::until_async("what it says to be told", async || {
         let problems = api.host("h2").await.problems.join("; ");
-        problems.contains(&format!("it has the volume {}, which", mine.name))
+        problems.contains(&format!("it has the volume {}, unknown", mine.name))
     })
     .await;
     // And it gets nothing of a project by having one of its names.
@@ -312,7 +312,7 @@ async fn a_volume_that_was_made_for_another_host_stays_and_the_new_one_is_not_to
     let mut plan = serde_json::Value::Null;
     testkit::until_async("a warning", async || {
         plan = api.call("POST", "/projects/shop/plan", Some(files(&both))).await.1;
-        plan["warnings"].to_string().contains(&format!("h1 has {} as well", other.name))
+        plan["warnings"].to_string().contains(&format!("h1 also has {}", other.name))
     })
     .await;
     assert_eq!(plan["refusals"], json!([]));
@@ -322,7 +322,7 @@ async fn a_volume_that_was_made_for_another_host_stays_and_the_new_one_is_not_to
             .await
             .problems
             .iter()
-            .any(|it| it.contains(&format!("began empty beside {}", other.name)))
+            .any(|it| it.contains(&format!("was created empty; the data may be in {}", other.name)))
     })
     .await;
     world.stop().await;

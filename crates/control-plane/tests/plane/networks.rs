@@ -42,9 +42,9 @@ async fn a_deployment_that_only_makes_a_network_internal_says_so_and_closes_it_u
     let files = |top| json!({ "files": [{ "name": "compose.yaml", "text": on_back(top) }] });
     let (status, plan) = api.call("POST", "/projects/shop/plan", Some(files("internal: true"))).await;
     assert_eq!(status, StatusCode::OK, "{plan}");
-    let words = "    network back becomes internal: nothing outside is reached from it";
+    let words = "    network back becomes internal: outbound traffic is blocked";
     assert_eq!(plan["text"][1], words, "{plan}");
-    assert_eq!(plan["services"][0]["update"], "its replicas stay");
+    assert_eq!(plan["services"][0]["update"], "replicas are kept");
     deployed(&api, &on_back("internal: true")).await;
     let after = host.seen.lock().unwrap().last().clone();
     assert_eq!(egress(&after), [(egress(&before)[0].0.clone(), Egress::Deny)]);
@@ -100,8 +100,8 @@ async fn a_release_that_wants_a_network_closed_which_others_have_open_is_refused
     deployed(&api, &both("")).await;
     let (status, body) = api.call("POST", "/services/shop/web/rollback", Some(json!({ "to": 1 }))).await;
     assert_eq!(status, StatusCode::CONFLICT, "{body}");
-    let why = "web: with its release 1 the network back would be internal for web and open for db: deploy files that say \
-               which it is";
+    let why = "web: release 1 would make network back internal for web but not for db; deploy files that \
+         define it consistently";
     assert!(body["detail"].as_str().unwrap().contains(why), "{body}");
     world.stop().await;
 }
@@ -120,8 +120,7 @@ async fn other_options_of_a_volume_that_is_there_are_said_and_not_followed() {
     let tmpfs = with("driver_opts: {type: tmpfs, device: tmpfs, o: size=1m}");
     let files = json!({ "files": [{ "name": "compose.yaml", "text": tmpfs }] });
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
-    let warning =
-        "web: the volume d is there and keeps the options that it has; one of another name gets these";
+    let warning = "web: volume d already exists and keeps its options; use a new volume name to apply these";
     assert!(plan["warnings"].to_string().contains(warning), "{plan}");
     deployed(&api, &tmpfs).await;
     assert!(host.seen.lock().unwrap().last().volumes[0].options.is_empty());

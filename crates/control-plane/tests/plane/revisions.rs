@@ -44,7 +44,7 @@ async fn hostile_files_are_refused_with_their_place() {
         (json!([{ "name": "../../etc/passwd", "body": "a: 1" }]), "name"),
         (json!([{ "name": "/etc/passwd", "body": "a: 1" }]), "name"),
         (json!([{ "name": "a\u{0}b", "body": "a: 1" }]), "name"),
-        (json!([{ "name": "a", "body": "" }, { "name": "a", "body": "" }]), "two files"),
+        (json!([{ "name": "a", "body": "" }, { "name": "a", "body": "" }]), "duplicate file name"),
         (json!([]), "at least one file"),
         (file("a: [1"), "collector.yaml"),
         (file(&bomb), "collector.yaml"),

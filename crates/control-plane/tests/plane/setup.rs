@@ -104,7 +104,7 @@ async fn a_reset_login_ends_the_sessions_of_a_running_server_and_the_old_passwor
     };
     assert_eq!(world.stranger().login(&old).await.unwrap_err().status(), Some(401));
     let nobody = control_plane::admin::reset_login(dir.path(), Some("nobody"), "0").await.unwrap_err();
-    assert_eq!(nobody.to_string(), "there is no user nobody");
+    assert_eq!(nobody.to_string(), "user nobody not found");
     world.stop().await;
 }
 

@@ -18,10 +18,7 @@ pub(crate) async fn run(runtime: Runtime) {
             runtime.store.touch_credentials(runtime.credentials.take_uses()).await
         };
         if let Err(error) = written.await {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "the server could not note that it is alive"
-            );
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot record the server heartbeat");
         }
     }
 }

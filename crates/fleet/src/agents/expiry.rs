@@ -16,7 +16,7 @@ pub(crate) async fn run(runtime: Runtime) {
     loop {
         clock.tick().await;
         if let Err(error) = turn(&runtime).await {
-            tracing::warn!(error = &error as &dyn std::error::Error, "old agents could not be removed");
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot remove expired agents");
         }
     }
 }
@@ -30,7 +30,7 @@ async fn turn(runtime: &Runtime) -> Result<(), StoreError> {
             }
             tracing::info!(
                 agents = gone.len(),
-                "{} agents were gone for too long and are forgotten",
+                "removed {} agents that were disconnected for too long",
                 gone.len()
             );
             runtime.census.leave(gone.len() as u64);

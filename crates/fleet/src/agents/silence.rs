@@ -27,7 +27,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
             server.sweep_pollers();
         });
         if turn.await.is_err() {
-            tracing::error!("looking for silent agents failed");
+            tracing::error!("cannot check for silent agents");
         }
     }
 }

@@ -55,7 +55,7 @@ fn released(plan: &Arc<Plan>, id: AssignmentId, uid: InstanceUid) -> Option<Time
         object: format!("assignment/{id}"),
         actor: None,
         text: Some(format!(
-            "released with batch {} to {} revision {}",
+            "released in batch {} to {} revision {}",
             grant.batch, known.config, known.number
         )),
         before: None,
@@ -82,7 +82,7 @@ fn own(agent: &api::agents::AgentDetail) -> impl Iterator<Item = TimelineItem> {
         .as_ref()
         .map(|credential| format!("with the enrolment token {:?}", credential.label));
     let way = summary.transport.as_ref().zip(summary.peer_address.as_ref());
-    let way = way.map(|(transport, address)| format!("by {transport} from {address}"));
+    let way = way.map(|(transport, address)| format!("over {transport} from {address}"));
     let is_gone = summary.state == "disconnected";
     let gone = is_gone.then(|| summary.last_seen.clone()).flatten();
     let health = agent.health.as_ref();
@@ -95,7 +95,7 @@ fn own(agent: &api::agents::AgentDetail) -> impl Iterator<Item = TimelineItem> {
         turn("first-seen", &agent.first_seen, None),
         turn("enrolled", &agent.enrolled_at, token),
         turn("connected", &summary.connected_since, way),
-        turn("disconnected", &gone, Some("heard for the last time".to_owned())),
+        turn("disconnected", &gone, Some("last message received".to_owned())),
         turn("health", &health.and_then(|health| health.status_time.clone()), words),
     ]
     .into_iter()

@@ -25,7 +25,7 @@ pub(crate) enum ChangeError {
     #[error("there is no assignment {0}")]
     Unknown(AssignmentId),
     /// It was changed since the caller looked.
-    #[error("the assignment was changed meanwhile, read it again")]
+    #[error("the assignment was modified concurrently; reload it and retry")]
     Meanwhile,
     /// The assignment is in a state in which this makes no sense.
     #[error("{0}")]
@@ -107,7 +107,7 @@ impl Configs {
         let plan = self.plan();
         let from = find(&plan, id, &versions)?;
         if from.state == AssignmentState::Clearing {
-            return Err(ChangeError::State("the assignment is being cleared; make a new one instead"));
+            return Err(ChangeError::State("the assignment is being cleared; create a new one"));
         }
         self.require_secrets(&plan, revision).await?;
         let percent = batch_percent.unwrap_or(from.batch_percent);
@@ -171,7 +171,7 @@ impl Configs {
         let plan = self.plan();
         let from = find(&plan, id, &versions)?;
         if from.state != AssignmentState::Rolling {
-            return Err(ChangeError::State("only a rollout that is under way can be paused"));
+            return Err(ChangeError::State("only a rollout in progress can be paused"));
         }
         let pause = Some(Fault { kind: FaultKind::Operator, agent: None, text: reason });
         let to =
@@ -191,7 +191,7 @@ impl Configs {
         let plan = self.plan();
         let from = find(&plan, id, &versions)?;
         if from.state != AssignmentState::Paused {
-            return Err(ChangeError::State("only a rollout that is paused can be resumed"));
+            return Err(ChangeError::State("only a paused rollout can be resumed"));
         }
         let forgive = self.faulty(server, &plan, from);
         let to = Assignment {
@@ -216,7 +216,7 @@ impl Configs {
         let plan = self.plan();
         let from = find(&plan, id, &versions)?;
         if !matches!(from.state, AssignmentState::Rolling | AssignmentState::Paused) {
-            return Err(ChangeError::State("there is no rollout under way"));
+            return Err(ChangeError::State("no rollout is in progress"));
         }
         let (state, updated_at) = (AssignmentState::Aborted, clock::now());
         // What stopped it before is worth more than that it was stopped.

@@ -182,17 +182,17 @@ impl Placed {
         let is_aborted = |id| plan.assignment(id).is_some_and(|one| one.state == AssignmentState::Aborted);
         let error = self.rolled_back.as_ref().map_or(&self.error, |rejection| &rejection.error);
         match (state, self.desired) {
-            (ConfigState::Failed, _) if error.is_empty() => "the agent gives no reason".to_owned(),
+            (ConfigState::Failed, _) if error.is_empty() => "the agent reported no reason".to_owned(),
             (ConfigState::Failed, _) => error.clone(),
-            (ConfigState::Drifted, _) => "its effective configuration says otherwise".to_owned(),
-            (ConfigState::Offered, _) if given_up => "no answer to any of six offers".to_owned(),
+            (ConfigState::Drifted, _) => "its effective configuration differs".to_owned(),
+            (ConfigState::Offered, _) if given_up => "no response after six offers".to_owned(),
             (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_aborted(id) => {
-                "the rollout was aborted before its turn".to_owned()
+                "the rollout was aborted before its batch".to_owned()
             }
-            (ConfigState::Unmanaged, Desired::Waiting(_)) => "its turn has not come".to_owned(),
+            (ConfigState::Unmanaged, Desired::Waiting(_)) => "waiting for its batch".to_owned(),
             _ if self.is_damped => {
-                "what it says of itself changed too often lately: it keeps what it has for a minute"
+                "its attributes are changing too often; it keeps its current configuration for a minute"
                     .to_owned()
             }
             _ => String::new(),

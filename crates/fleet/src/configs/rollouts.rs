@@ -94,7 +94,10 @@ impl Rollouts {
             tokio::time::sleep(COLLECT).await;
             // First the machines, so that nothing is heard that nobody listens to.
             if let Err(error) = self.meet_all().await {
-                tracing::warn!(error = &error as &dyn std::error::Error, "rollouts wait for the database");
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "rollouts are waiting for the database"
+                );
                 continue;
             }
             self.hear_all(&mut places);
@@ -106,7 +109,10 @@ impl Rollouts {
             }
             if let Err(error) = self.turn().await {
                 // What was not written was not done; the next turn tries again.
-                tracing::warn!(error = &error as &dyn std::error::Error, "rollouts wait for the database");
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "rollouts are waiting for the database"
+                );
             }
         }
     }
@@ -172,7 +178,10 @@ impl Rollouts {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::debug!(error = &error as &dyn std::error::Error, "states of configurations wait");
+                tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    "configuration state updates are delayed"
+                );
                 return;
             }
             chunk.iter().for_each(|(uid, _)| drop(places.remove(uid)));

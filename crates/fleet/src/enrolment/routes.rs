@@ -26,16 +26,16 @@ const MAX_LIFE: u64 = 100 * 366 * 86_400;
 
 /// Lists enrolment tokens.
 #[utoipa::path(get, path = "/tokens", operation_id = "list_tokens", tag = "access",
-    responses((status = OK, description = "Every token, newest first.", body = TokenList)))]
+    responses((status = OK, description = "All tokens, newest first.", body = TokenList)))]
 pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<TokenList>, ApiError> {
     context.store.touch_credentials(context.credentials.take_uses()).await?;
     let tokens = context.store.credentials().await?;
     Ok(Json(TokenList { items: tokens.into_iter().map(token).collect() }))
 }
 
-/// Makes an enrolment token. For operators.
+/// Creates an enrolment token. Requires the operator role.
 #[utoipa::path(post, path = "/tokens", operation_id = "create_token", tag = "access", request_body = NewToken,
-    responses((status = CREATED, description = "The token, with its text, which is shown only now.",
+    responses((status = CREATED, description = "The token and its secret, which is shown only once.",
         body = CreatedToken)))]
 pub(super) async fn create(
     State(context): State<Context>,
@@ -47,9 +47,8 @@ pub(super) async fn create(
     let label = label("label", &wanted)?;
     if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
         let days = MAX_LIFE / 86_400;
-        let detail = format!(
-            "a token lives for a second at least and for {days} days at most, or for ever when nothing is said"
-        );
+        let detail =
+            format!("a token's lifetime must be between 1 second and {days} days; omit it for no expiry");
         return Err(ApiError::unprocessable(Some("expires_in_seconds".to_owned()), detail));
     }
     let text = server_base::random::bytes()
@@ -63,29 +62,31 @@ pub(super) async fn create(
     let new = NewCredential { label, hash, created_at, expires_at };
     let credential = context.store.create_credential(new, entry).await?;
     context.credentials.add(hash, &credential);
-    tracing::info!(token = credential.id.0, user = %caller.name(), "enrolment token {} was made", credential.id);
+    tracing::info!(token = credential.id.0, user = %caller.name(), "enrolment token {} created",
+        credential.id);
     let created = CreatedToken { item: token(credential), token: text.as_str().to_owned() };
     Ok((StatusCode::CREATED, Json(created)))
 }
 
-/// Revokes an enrolment token and ends the sessions of agents that it let in (REVOKE-2). For operators.
+/// Revokes an enrolment token and disconnects the agents enrolled with it (REVOKE-2). Requires the
+/// operator role.
 #[utoipa::path(delete, path = "/tokens/{id}", operation_id = "revoke_token", tag = "access",
     params(("id" = String, Path, description = "The token's id.")),
-    responses((status = NO_CONTENT, description = "It is worth nothing any more.")))]
+    responses((status = NO_CONTENT, description = "Revoked.")))]
 pub(super) async fn revoke(
     State(context): State<Context>,
     caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a token is a number"))?;
+    let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = CredentialId(number);
     let revoked = context.store.revoke_credential(id, caller.entry("token.revoke", "token")).await?;
     if revoked.is_none() {
         return Err(ApiError::not_found(format!("there is no enrolment token {id}")));
     }
     context.credentials.revoke(id);
-    tracing::info!(token = id.0, user = %caller.name(), "enrolment token {id} was revoked");
+    tracing::info!(token = id.0, user = %caller.name(), "enrolment token {id} revoked");
     end_sessions(&context, id);
     Ok(StatusCode::NO_CONTENT)
 }

@@ -99,7 +99,7 @@ impl Handler for Endpoint {
     async fn authenticate(&self, request: &ConnectRequest<'_>) -> Result<Admission, Refusal> {
         let Some(credential) = self.credentials.find(request.headers) else {
             return Err(Refusal::Unauthorized(
-                "an enrolment token is needed that is not revoked: Authorization: Bearer <token>".to_owned(),
+                "a valid, unrevoked enrolment token is required: Authorization: Bearer <token>".to_owned(),
             ));
         };
         let address = request.peer.address.map(|peer| self.proxies.client(peer, request.headers).address);
@@ -142,7 +142,7 @@ impl Handler for Endpoint {
     }
 
     fn disconnected(&self, agent: &Arc<LiveAgent>, why: Disconnect) {
-        tracing::debug!(agent = %agent.instance_uid(), ?why, "agent {} is gone", agent.instance_uid());
+        tracing::debug!(agent = %agent.instance_uid(), ?why, "agent {} disconnected", agent.instance_uid());
         if matches!(why, Disconnect::Moved) || agent.data().session() == 0 {
             return;
         }
@@ -195,7 +195,7 @@ impl Endpoint {
         let uid = agent.instance_uid();
         let counted = self.census.enter();
         if !counted && !self.is_known(agent).await? {
-            tracing::warn!(agent = %uid, "agent {uid} was turned away: as many agents are known as --max-agents allows");
+            tracing::warn!(agent = %uid, "agent {uid} rejected: the --max-agents limit is reached");
             return Err(unavailable(RETRY_FULL));
         }
         let credential = agent.principal().credential.id;
@@ -217,7 +217,7 @@ impl Endpoint {
                 Ok(outcome)
             }
             outcome => {
-                tracing::info!(agent = %uid, credential = credential.0, ?outcome, "agent {uid} was refused");
+                tracing::info!(agent = %uid, credential = credential.0, ?outcome, "agent {uid} rejected");
                 Err(Rejection::Unauthorized(refusal(outcome).to_owned()))
             }
         }
@@ -230,7 +230,7 @@ impl Endpoint {
 
     fn store_failed(&self, error: StoreError) -> Rejection {
         if !self.outgoing.is_failing() {
-            tracing::error!(error = &error as &dyn std::error::Error, "an agent cannot be enrolled");
+            tracing::error!(error = &error as &dyn std::error::Error, "cannot enrol an agent");
         }
         unavailable(RETRY_STORE)
     }
@@ -243,9 +243,9 @@ const fn unavailable(retry_after: Duration) -> Rejection {
 const fn refusal(outcome: EnrolOutcome) -> &'static str {
     match outcome {
         EnrolOutcome::BoundToOther { .. } => {
-            "this instance_uid was enrolled with another token, which still holds"
+            "this instance_uid is enrolled with another token that is still valid"
         }
-        EnrolOutcome::Expired => "this token has expired: it serves only agents that it enrolled before",
+        EnrolOutcome::Expired => "this token has expired; only agents already enrolled with it can connect",
         EnrolOutcome::Revoked | EnrolOutcome::NoCredential => "this token was revoked",
         EnrolOutcome::Enrolled | EnrolOutcome::Rebound { .. } | EnrolOutcome::Known => "",
     }

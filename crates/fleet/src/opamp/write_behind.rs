@@ -52,7 +52,7 @@ impl WriteBehind {
             if Instant::now() >= until {
                 tracing::error!(
                     agents = self.kept.len(),
-                    "changes of {} agents could not be written",
+                    "cannot write changes for {} agents",
                     self.kept.len()
                 );
                 return;
@@ -109,7 +109,7 @@ impl WriteBehind {
     fn written(&self, batch: &Batch, report: &WriteReport) {
         self.outgoing.done(batch.iter().map(Arc::as_ref));
         if self.outgoing.is_failing() {
-            tracing::info!("the database takes writes again");
+            tracing::info!("the database is accepting writes again");
             self.outgoing.set_failing(false);
         }
         let replaced = report.replaced.iter().flat_map(|replaced| [replaced.old, replaced.new]);
@@ -122,7 +122,7 @@ impl WriteBehind {
     /// The row is gone: the agent was forgotten while it was coming back.
     fn let_enrol_again(&self, uid: InstanceUid) {
         if let Some(agent) = self.server.agents().get(uid) {
-            tracing::info!(agent = %uid, "agent {uid} was forgotten and must enrol again");
+            tracing::info!(agent = %uid, "agent {uid} was removed and must enrol again");
             self.server.end(&agent, CloseReason::GoingAway);
         }
     }
@@ -131,7 +131,8 @@ impl WriteBehind {
         if !self.outgoing.is_failing() {
             tracing::error!(
                 error = error as &dyn std::error::Error,
-                "the database takes no writes; what agents report is kept in memory, new agents are asked to wait"
+                "the database is not accepting writes; agent reports are buffered in memory and new \
+                 agents are told to retry"
             );
         }
         self.outgoing.set_failing(true);

@@ -48,7 +48,7 @@ pub(super) async fn open(way: &Way) -> Result<Pump, Failure> {
         return Err(refused(response).await);
     }
     if response.headers().get(header::SEC_WEBSOCKET_ACCEPT) != Some(&accept_of(&key)) {
-        let text = format!("{} does not complete the WebSocket handshake", way.endpoint);
+        let text = format!("{} did not complete the WebSocket handshake", way.endpoint);
         return Err(Failure::Protocol(text));
     }
     let extensions = response.headers().get(header::SEC_WEBSOCKET_EXTENSIONS);
@@ -59,7 +59,7 @@ pub(super) async fn open(way: &Way) -> Result<Pump, Failure> {
     let stream = TokioIo::new(upgraded);
     let socket =
         WebSocket::from_stream_with_extensions(stream, Role::Client, extensions.as_deref(), options())
-            .map_err(|error| Failure::Protocol(format!("the WebSocket cannot be set up: {error}")))?;
+            .map_err(|error| Failure::Protocol(format!("cannot set up the WebSocket: {error}")))?;
     Ok(Pump::new(socket, connection))
 }
 
@@ -82,7 +82,7 @@ fn options() -> Options {
 
 fn request(way: &Way, key: &HeaderValue) -> Result<Request<Full<Bytes>>, Failure> {
     let mut token = HeaderValue::from_str(&format!("Bearer {}", way.token.expose()))
-        .map_err(|_| Failure::Protocol("the host token cannot be sent".to_owned()))?;
+        .map_err(|_| Failure::Protocol("cannot send the host token".to_owned()))?;
     token.set_sensitive(true);
     Request::get(way.endpoint.target())
         .header(header::HOST, way.endpoint.authority())
@@ -95,7 +95,7 @@ fn request(way: &Way, key: &HeaderValue) -> Result<Request<Full<Bytes>>, Failure
         .header(header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL)
         .header(header::SEC_WEBSOCKET_EXTENSIONS, EXTENSIONS)
         .body(Full::new(Bytes::new()))
-        .map_err(|error| Failure::Protocol(format!("the handshake cannot be made: {error}")))
+        .map_err(|error| Failure::Protocol(format!("cannot build the handshake request: {error}")))
 }
 
 /// What a problem document says.
@@ -145,7 +145,8 @@ pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 
 fn new_key() -> Result<HeaderValue, Failure> {
     let mut nonce = [0u8; 16];
-    getrandom::fill(&mut nonce).map_err(|error| Failure::Broken(format!("no random numbers: {error}")))?;
+    getrandom::fill(&mut nonce)
+        .map_err(|error| Failure::Broken(format!("cannot generate random bytes: {error}")))?;
     HeaderValue::from_str(&BASE64_STANDARD.encode(nonce)).map_err(|error| Failure::Broken(error.to_string()))
 }
 

@@ -110,12 +110,12 @@ fn read_error(error: &WebSocketError) -> End {
             let text = format!("the server sent a message of more than {MAX_MESSAGE} bytes");
             End::Refused(Failure::Protocol(text))
         }
-        WebSocketError::ConnectionClosed => End::Gone(Failure::Broken("the connection broke".to_owned())),
+        WebSocketError::ConnectionClosed => End::Gone(Failure::Broken("connection lost".to_owned())),
         WebSocketError::IoError(_) => End::Gone(broken(error)),
-        _ => End::Refused(Failure::Protocol(format!("the server broke the WebSocket protocol: {error}"))),
+        _ => End::Refused(Failure::Protocol(format!("WebSocket protocol error from the server: {error}"))),
     }
 }
 
 fn broken(error: &WebSocketError) -> Failure {
-    Failure::Broken(format!("the connection broke: {error}"))
+    Failure::Broken(format!("connection lost: {error}"))
 }

@@ -89,7 +89,7 @@ impl Worker {
         match &actual.containers {
             Seen::Unknown(reason) => {
                 if !std::mem::replace(&mut self.engine_down, true) {
-                    self.complain(&format!("the container engine does not answer: {reason}"));
+                    self.complain(&format!("the container engine is not responding: {reason}"));
                 }
                 // What was to be looked at closely still is, and soon.
                 self.look = Look { lists: true, ..look };
@@ -97,7 +97,7 @@ impl Worker {
             }
             Seen::Known(_) => {
                 if std::mem::replace(&mut self.engine_down, false) {
-                    tracing::info!("the container engine answers again");
+                    tracing::info!("the container engine is responding again");
                 }
             }
         }
@@ -192,7 +192,7 @@ impl Worker {
             Err(error) => {
                 running.phase = Phase::ALL.len();
                 running.firewall_error = Some(error.clone());
-                self.complain(&format!("the firewall is not in place, so nothing is started: {error}"));
+                self.complain(&format!("cannot apply firewall rules, so no containers are started: {error}"));
             }
         }
     }
@@ -393,9 +393,9 @@ fn tell_ill(
         if !before.contains(id) {
             let spec = desired.iter().flat_map(|state| &state.replicas).find(|spec| spec.replica_id == *id);
             let name = spec.map_or(id.as_str(), |spec| spec.name.as_str());
-            let why = report.last_error.as_deref().unwrap_or("its health check fails");
+            let why = report.last_error.as_deref().unwrap_or("its health check is failing");
             let about = About { replica: Some(id.clone()), release: None };
-            let text = format!("{name}: is unhealthy: {why}");
+            let text = format!("{name}: unhealthy: {why}");
             log.push(HostLogLevel::Error, HostLogSource::Replica, about, &text);
         }
     }
@@ -430,7 +430,7 @@ fn begin(
         let result = match (hands, &state) {
             (Some(hands), Some(state)) => hands.carry_out(&step, state).await,
             _ => Err(reconcile::Trouble {
-                text: "the engine does not answer".to_owned(),
+                text: "the engine is not responding".to_owned(),
                 kind: reconcile::TroubleKind::Unavailable,
             }),
         };
@@ -440,5 +440,5 @@ fn begin(
 
 /// `port 8080/tcp: address already in use`.
 fn in_words(item: &ItemResult) -> String {
-    format!("{}: {}", item.name, item.error.as_deref().unwrap_or("not as it should be"))
+    format!("{}: {}", item.name, item.error.as_deref().unwrap_or("not in the desired state"))
 }

@@ -74,7 +74,7 @@ async fn state_12_a_damaged_cache_is_set_aside_and_the_host_says_that_it_has_not
     });
     let lines = tail.await.lines;
     assert!(
-        lines.iter().any(|line| line.text.contains("damaged") && line.text.contains("state.cache")),
+        lines.iter().any(|line| line.text.contains("corrupt") && line.text.contains("state.cache")),
         "{lines:?}"
     );
     drop(server);

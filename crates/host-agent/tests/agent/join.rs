@@ -75,8 +75,8 @@ async fn join_7_a_refusal_says_what_to_do() {
     let text = failed.unwrap_err().to_string();
     assert_eq!(
         text,
-        "duplicate_host: it is berlin's; a machine that was made anew takes the place of its host with `muster hosts add \
-         --replace NAME`, a copied one needs a machine-id of its own"
+        "duplicate_host: it is berlin's; for a rebuilt machine, use `muster hosts add --replace NAME`; a \
+         cloned machine needs its own machine-id"
     );
 }
 
@@ -89,7 +89,7 @@ async fn join_10_a_server_without_the_pinned_key_is_told_nothing() {
         let (failed, handshake) = tokio::join!(join(&world, trust), world.server.handshake());
         assert!(handshake.is_err(), "the handshake succeeded");
         let text = failed.unwrap_err().to_string();
-        assert!(text.contains("the server's certificate was refused"), "{text}");
+        assert!(text.contains("the server's certificate was rejected"), "{text}");
     }
 }
 
@@ -127,5 +127,5 @@ async fn join_10_a_server_is_never_spoken_to_without_tls() {
     let mut options = world.join(world.ca());
     options.server = options.server.replace("https", "http");
     let text = host_agent::join(&options).await.unwrap_err().to_string();
-    assert!(text.contains("https only"), "{text}");
+    assert!(text.contains("must use https"), "{text}");
 }

@@ -40,7 +40,7 @@ async fn exchange(server: SocketAddr, question: &[u8], transport: Transport) -> 
         Transport::Tcp => timeout(TIMEOUT, over_tcp(server, question)).await,
     };
     let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    answer.inspect_err(|error| tracing::debug!(%server, "name server {server} failed: {error}")).ok()
+    answer.inspect_err(|error| tracing::debug!(%server, "DNS server {server} failed: {error}")).ok()
 }
 
 /// Another server may know better than one that has trouble or does not serve us.
@@ -84,7 +84,7 @@ async fn over_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     if answers(&answer, question, number) {
         return Ok(numbered(&answer, [question[0], question[1]]));
     }
-    Err(io::Error::other("the answer is to another question"))
+    Err(io::Error::other("the response does not match the query"))
 }
 
 /// A number that nobody can guess, as a forged answer would need it.

@@ -182,7 +182,7 @@ fn udp_socket(address: SocketAddr) -> io::Result<UdpSocket> {
 
 /// A step of a loop that must not end and must not spin: waits a little after an error of the kernel.
 async fn pause(error: &io::Error) {
-    tracing::warn!("the name server's socket: {error}");
+    tracing::warn!("DNS socket error: {error}");
     tokio::time::sleep(Duration::from_millis(200)).await;
 }
 

@@ -67,7 +67,7 @@ impl Upstreams {
     fn load(&self) -> Vec<IpAddr> {
         let etc = std::fs::read_to_string(&self.files.etc).unwrap_or_default();
         let servers = parse(&etc);
-        tracing::info!(servers = ?servers, "the host's name servers are {servers:?}");
+        tracing::info!(servers = ?servers, "upstream DNS servers: {servers:?}");
         servers
     }
 }

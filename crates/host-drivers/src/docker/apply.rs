@@ -70,7 +70,7 @@ impl Engine {
             Action::Kill { container } => self.kill(container).await,
             Action::RemoveContainer { container, force } => self.remove(container, *force).await,
             Action::SyncUploads { .. } | Action::WriteFile { .. } | Action::RemoveFile { .. } => {
-                Err(refused("files are not the engine's business".to_owned()))
+                Err(refused("the engine driver does not handle files".to_owned()))
             }
         }
     }
@@ -96,7 +96,7 @@ impl Engine {
         if ours {
             Ok(())
         } else {
-            Err(refused(format!("a volume named {} is there that is not ours", volume.name)))
+            Err(refused(format!("volume {} already exists and is not managed by Muster", volume.name)))
         }
     }
 
@@ -108,7 +108,7 @@ impl Engine {
             Some(image) => image,
             // It was pulled since the last look.
             None => self.find_image(&spec.image).await.ok_or_else(|| {
-                super::trouble::retry(format!("the image {} is not here", spec.image.reference))
+                super::trouble::retry(format!("image {} not found on this host", spec.image.reference))
             })?,
         };
         let Request { mut body, more } =
@@ -169,11 +169,11 @@ impl Engine {
 
 fn replica<'a>(desired: &'a DesiredState, id: &ReplicaId) -> Result<&'a ReplicaSpec, Trouble> {
     let found = desired.replicas.iter().find(|spec| spec.replica_id == *id);
-    found.ok_or_else(|| refused(format!("the state no longer lists {id}")))
+    found.ok_or_else(|| refused(format!("{id} is no longer in the desired state")))
 }
 
 fn gone(action: &Action) -> Trouble {
-    refused(format!("the state no longer lists what to {action}"))
+    refused(format!("cannot {action}: no longer in the desired state"))
 }
 
 async fn unless_gone(
@@ -195,6 +195,6 @@ async fn allowing(
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) if fine(&error) => Ok(()),
         Ok(Err(error)) => Err(of(what, error)),
-        Err(_) => Err(super::trouble::retry(format!("{what}: no answer within {} s", limit.as_secs()))),
+        Err(_) => Err(super::trouble::retry(format!("{what}: timed out after {} s", limit.as_secs()))),
     }
 }

@@ -43,12 +43,12 @@ impl ApiVersion {
         let chosen = newest.min(Self::NEWEST);
         if newest < Self::OLDEST {
             Err(format!(
-                "the engine speaks API {newest}; {} (Docker 20.10) is the oldest that works",
+                "the engine supports API {newest}; {} (Docker 20.10) or newer is required",
                 Self::OLDEST
             ))
         } else if oldest > chosen {
             Err(format!(
-                "the engine wants API {oldest} or newer; this version of Muster knows up to {}",
+                "the engine requires API {oldest} or newer; this version of Muster supports up to {}",
                 Self::NEWEST
             ))
         } else {
@@ -67,7 +67,7 @@ impl FromStr for ApiVersion {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a version of an engine's API");
+        let bad = || format!("invalid engine API version `{text}`");
         let (major, minor) = text.split_once('.').ok_or_else(bad)?;
         let (major, minor) = (major.parse().map_err(|_| bad())?, minor.parse().map_err(|_| bad())?);
         Ok(Self { major, minor })

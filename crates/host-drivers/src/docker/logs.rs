@@ -75,7 +75,7 @@ impl Engine {
     ) -> Result<Read, Trouble> {
         match tokio::time::timeout(QUERY, self.read_all(id, container, query)).await {
             Ok(read) => read,
-            Err(_) => Err(retry(format!("logs: not read within {} s", QUERY.as_secs()))),
+            Err(_) => Err(retry(format!("logs: timed out after {} s", QUERY.as_secs()))),
         }
     }
 

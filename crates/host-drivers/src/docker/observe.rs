@@ -112,7 +112,7 @@ impl Observer {
             containers: Seen::Known(containers),
             synced: BTreeMap::new(),
             images,
-            files: Seen::Unknown("not looked at".to_owned()),
+            files: Seen::Unknown("not inspected".to_owned()),
         }
     }
 

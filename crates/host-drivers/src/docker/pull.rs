@@ -70,13 +70,13 @@ impl Engine {
                 match tokio::time::timeout(SILENCE, lines.next()).await {
                     Ok(Some(line)) => told(line.map_err(|error| of("pull", error))?, &mut progress),
                     Ok(None) => return Ok(()),
-                    Err(_) => return Err(retry(format!("pull: nothing came for {} s", SILENCE.as_secs()))),
+                    Err(_) => return Err(retry(format!("pull: no progress for {} s", SILENCE.as_secs()))),
                 }
             }
         };
         match tokio::time::timeout(WHOLE, all).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(retry(format!("pull: not done within {} s", WHOLE.as_secs()))),
+            Err(_) => Err(retry(format!("pull: timed out after {} s", WHOLE.as_secs()))),
         }
     }
 
@@ -87,7 +87,7 @@ impl Engine {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if status_of(&error) == Some(404) => Ok(()),
             Ok(Err(error)) => Err(of("remove image", error)),
-            Err(_) => Err(retry("remove image: no answer".to_owned())),
+            Err(_) => Err(retry("remove image: timed out".to_owned())),
         }
     }
 }

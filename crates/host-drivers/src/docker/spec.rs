@@ -71,9 +71,7 @@ fn networks<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> Result<Netw
         .iter()
         .map(|at| {
             let network = desired.networks.iter().find(|network| network.id == at.network_id);
-            network
-                .map(|network| (network, at))
-                .ok_or_else(|| format!("there is no network {}", at.network_id))
+            network.map(|network| (network, at)).ok_or_else(|| format!("network {} not found", at.network_id))
         })
         .collect()
 }

@@ -17,7 +17,7 @@ pub(crate) async fn within<T>(
 ) -> Result<T, Trouble> {
     match tokio::time::timeout(limit, call).await {
         Ok(answer) => answer.map_err(|error| of(what, error)),
-        Err(_) => Err(retry(format!("{what}: no answer within {} s", limit.as_secs()))),
+        Err(_) => Err(retry(format!("{what}: timed out after {} s", limit.as_secs()))),
     }
 }
 
@@ -41,14 +41,14 @@ pub(crate) fn of(what: &str, error: Error) -> Trouble {
         Error::HyperLegacyError { err } => unavailable(what, &err),
         Error::RequestTimeoutError => unavailable(what, &"no answer"),
         Error::SocketNotFoundError(path) => {
-            unavailable(what, &format!("there is no socket at {path}; is the engine running?"))
+            unavailable(what, &format!("no socket at {path}; is the engine running?"))
         }
         other => retry(format!("{what}: {other}")),
     }
 }
 
 fn unavailable(what: &str, error: &dyn std::fmt::Display) -> Trouble {
-    let text = shortened(format!("{what}: the engine does not answer: {error}"));
+    let text = shortened(format!("{what}: the engine is not responding: {error}"));
     Trouble { text, kind: TroubleKind::Unavailable }
 }
 

@@ -27,7 +27,10 @@ pub(super) fn ensure(folder: &Path) -> Result<(), Trouble> {
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("muster-secrets"), folder, Some("tmpfs"), flags, Some(OPTIONS)).map_err(|error| Trouble {
-        text: format!("{} is not in memory, and no tmpfs can be mounted there: {error}", folder.display()),
+        text: format!(
+            "{} is not memory-backed, and mounting a tmpfs there failed: {error}",
+            folder.display()
+        ),
         kind: TroubleKind::Refused,
     })
 }

@@ -33,7 +33,7 @@ pub(super) async fn accept(listener: TcpListener, served: Arc<Served>) {
             }
             // Out of descriptors, or the client was gone already: in both cases later is better than at once.
             Err(error) => {
-                tracing::debug!("a connection was not taken in: {error}");
+                tracing::debug!("cannot accept a connection: {error}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -71,8 +71,8 @@ async fn connect(served: &Served) -> Option<(TcpStream, SocketAddr)> {
                 served.pool().works(upstream);
                 return Some((stream, upstream));
             }
-            Ok(Err(error)) => tracing::debug!(%upstream, "{upstream} does not accept: {error}"),
-            Err(_) => tracing::debug!(%upstream, "{upstream} does not answer"),
+            Ok(Err(error)) => tracing::debug!(%upstream, "cannot connect to {upstream}: {error}"),
+            Err(_) => tracing::debug!(%upstream, "timed out connecting to {upstream}"),
         }
         served.pool().failed(upstream, Instant::now());
     }

@@ -171,7 +171,7 @@ async fn a_taken_port_is_an_error_of_its_own_and_is_had_when_it_is_free() {
     let error = results[2].listening.as_ref().unwrap_err();
     assert_eq!(
         (error.kind(), &*error.to_string()),
-        (io::ErrorKind::AddrInUse, "another service has it on this host already")
+        (io::ErrorKind::AddrInUse, "already in use by another service on this host")
     );
     drop(foreign);
     assert_eq!(listening(ports.set(&config(routes)).await), taken);
@@ -333,7 +333,7 @@ async fn a_port_on_an_address_that_the_host_does_not_have_is_told_while_the_wide
     let results = ports.set(&config(vec![wide, elsewhere])).await;
     assert!(results[0].listening.is_ok(), "{results:?}");
     let error = results[1].listening.as_ref().unwrap_err();
-    assert_eq!(error.to_string(), "the host does not have this address");
+    assert_eq!(error.to_string(), "the address is not assigned to this host");
     assert!(name_of(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok());
 }
 

@@ -60,7 +60,7 @@ pub(super) async fn receive(door: Door, served: Arc<Served>) {
                 }
             }
             Err(error) => {
-                tracing::debug!("a packet was not taken in: {error}");
+                tracing::debug!("cannot receive a packet: {error}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

@@ -29,7 +29,7 @@ pub struct Client {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Nobody listens: netd does not run.
-    #[error("netd does not run: nobody listens on {}", socket.display())]
+    #[error("netd is not running: nothing is listening on {}", socket.display())]
     NotRunning {
         /// Where.
         socket: PathBuf,
@@ -38,13 +38,13 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The connection broke.
-    #[error("talking to netd failed")]
+    #[error("cannot communicate with netd")]
     Io(#[from] io::Error),
     /// It gave no answer in time.
-    #[error("netd gave no answer within {} seconds", PATIENCE.as_secs())]
+    #[error("netd did not respond within {} seconds", PATIENCE.as_secs())]
     Timeout,
     /// It did not understand, or answered something else.
-    #[error("netd refused: {0}")]
+    #[error("netd rejected the request: {0}")]
     Refused(String),
 }
 
@@ -101,6 +101,6 @@ impl Client {
 fn unexpected(response: Response) -> ClientError {
     ClientError::Refused(match response {
         Response::Error(text) => text,
-        Response::Results(_) | Response::Status(_) => "it answered another question".to_owned(),
+        Response::Results(_) | Response::Status(_) => "unexpected response".to_owned(),
     })
 }

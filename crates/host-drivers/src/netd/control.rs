@@ -38,7 +38,7 @@ impl Control {
         let lock = path.with_extension("lock");
         let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(lock)?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock)
-            .map_err(|_| io::Error::new(io::ErrorKind::AddrInUse, "another netd runs"))?;
+            .map_err(|_| io::Error::new(io::ErrorKind::AddrInUse, "netd is already running"))?;
         match std::fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -56,13 +56,13 @@ impl Control {
                     let asked = asked.clone();
                     tokio::spawn(async move {
                         if let Err(error) = talk(stream, &asked).await {
-                            tracing::debug!("a connection to netd's socket broke: {error}");
+                            tracing::debug!("netd control connection failed: {error}");
                         }
                     });
                 }
-                Ok(_) => tracing::warn!("a process of another user was turned away from netd's socket"),
+                Ok(_) => tracing::warn!("rejected a netd control connection from another user"),
                 Err(error) => {
-                    tracing::warn!("netd's socket: {error}");
+                    tracing::warn!("netd control socket error: {error}");
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
             }
@@ -88,7 +88,7 @@ async fn talk(stream: UnixStream, asked: &mpsc::Sender<Asked>) -> io::Result<()>
             }
         };
         let (answer, answered) = oneshot::channel();
-        let gone = || io::Error::other("netd ends");
+        let gone = || io::Error::other("netd is shutting down");
         asked.send((request, answer)).await.map_err(|_| gone())?;
         let response = answered.await.map_err(|_| gone())?;
         timeout(SILENT, wire::write(&mut write, &response)).await??;

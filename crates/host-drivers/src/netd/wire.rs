@@ -66,7 +66,7 @@ pub(super) async fn read<T: DeserializeOwned>(
         return Ok(None);
     }
     if line.pop() != Some(b'\n') {
-        let what = format!("a line has no end or more than {MAX_LINE} bytes");
+        let what = format!("a line is unterminated or exceeds {MAX_LINE} bytes");
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
     serde_json::from_slice(&line).map(Some).map_err(io::Error::from)

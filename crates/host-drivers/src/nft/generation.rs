@@ -17,7 +17,7 @@ pub(super) fn now() -> io::Result<u32> {
     netlink::send(&socket, GET_GENERATION, 0, &[])?;
     let mut answer = [0; 512];
     let length = socket.read(&mut answer)?;
-    number(&answer[..length]).ok_or_else(|| io::Error::other("the kernel gave no generation of its rules"))
+    number(&answer[..length]).ok_or_else(|| io::Error::other("the kernel returned no ruleset generation"))
 }
 
 fn number(message: &[u8]) -> Option<u32> {

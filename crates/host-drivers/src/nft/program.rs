@@ -31,13 +31,13 @@ pub enum NftError {
         source: io::Error,
     },
     /// It ran and refused; nothing was changed.
-    #[error("nft refused: {0}")]
+    #[error("nft failed: {0}")]
     Refused(String),
     /// It did not end in time and was stopped.
-    #[error("nft did not end within {} seconds", PATIENCE.as_secs())]
+    #[error("nft timed out after {} seconds", PATIENCE.as_secs())]
     Timeout,
     /// The way to or from it broke.
-    #[error("talking to nft failed")]
+    #[error("cannot communicate with nft")]
     Io(#[source] io::Error),
 }
 
@@ -90,7 +90,7 @@ impl Program {
 
     async fn run(&self, arguments: &[&str], input: &str) -> Result<Output, NftError> {
         let (program, first) = self.command.split_first().ok_or_else(|| {
-            NftError::Io(io::Error::new(io::ErrorKind::InvalidInput, "the command for nft is empty"))
+            NftError::Io(io::Error::new(io::ErrorKind::InvalidInput, "the nft command is empty"))
         })?;
         let mut child = Command::new(program)
             .args(first)

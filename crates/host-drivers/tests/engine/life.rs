@@ -109,7 +109,11 @@ async fn state_8_names_that_others_hold_are_refused_and_their_objects_live_on() 
     world.pass().await;
     let refused = world.memory.attempts(&Item::Replica(world.spec(1).replica_id.clone())).unwrap().clone();
     assert!(refused.refused && refused.error.contains("already in use"), "{refused:?}");
-    assert!(world.plan().to_string().contains("is taken by one that is not ours"), "{}", world.plan());
+    assert!(
+        world.plan().to_string().contains("is in use by a resource not managed by Muster"),
+        "{}",
+        world.plan()
+    );
     // Also when it was not seen before the call: the engine would hand over what it has.
     let create = reconcile::Action::CreateVolume { volume: world.desired.volumes[0].id.clone(), name: taken };
     let trouble = world.hands.engine.apply(&create, &world.desired).await.unwrap_err();

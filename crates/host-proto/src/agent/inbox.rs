@@ -33,7 +33,7 @@ impl Session {
 
     fn out_of_place(&self, body: &ToAgent) -> Option<&'static str> {
         match (&self.link, body) {
-            (Link::Open { .. }, ToAgent::HelloAck(_)) => Some("hello was answered already"),
+            (Link::Open { .. }, ToAgent::HelloAck(_)) => Some("duplicate hello response"),
             (Link::Open { .. }, _) => None,
             (
                 _,
@@ -44,7 +44,7 @@ impl Session {
                 | ToAgent::Ping(_)
                 | ToAgent::Pong(_),
             ) => None,
-            _ => Some("hello was not answered yet"),
+            _ => Some("message received before the hello response"),
         }
     }
 
@@ -55,7 +55,7 @@ impl Session {
             Sentence::Close { code, error } => {
                 let reason = error.message.clone();
                 self.say_at_last(&Frame::plain(ToServer::Error(error)));
-                self.leave(now, code, format!("the server's messages are none of ours: {reason}"));
+                self.leave(now, code, format!("invalid message from the server: {reason}"));
             }
         }
     }

@@ -75,7 +75,7 @@ impl fmt::Display for Failure {
                 write!(f, "the server closed the connection ({code}): {reason}")
             }
             Self::Closed { code: None, .. } => f.write_str("the server closed the connection"),
-            Self::Status { code, text, .. } => write!(f, "the server answered {code}: {text}"),
+            Self::Status { code, text, .. } => write!(f, "the server returned {code}: {text}"),
         }
     }
 }

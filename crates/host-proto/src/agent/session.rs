@@ -294,7 +294,7 @@ impl Session {
                 if now >= until =>
             {
                 self.outputs.push_back(Output::Abort);
-                let text = "the server did not answer in time".to_owned();
+                let text = "timed out waiting for the server".to_owned();
                 self.failed(now, &Failure::Broken(text));
             }
             Link::Open { .. } => self.watch(now),
@@ -311,12 +311,16 @@ impl Session {
                 self.outbox.push(Frame::plain(ToServer::Ping(ping)));
             }
             Due::Dead => {
-                let text = "nothing was heard of the server for too long".to_owned();
+                let text = "timed out waiting for the server".to_owned();
                 return self.leave(now, CloseCode::IdleTimeout, text);
             }
         }
         if self.outbox.is_stuck(now) {
-            self.leave(now, CloseCode::SlowConsumer, "the server does not read".to_owned());
+            self.leave(
+                now,
+                CloseCode::SlowConsumer,
+                "the server is not reading from the connection".to_owned(),
+            );
         }
     }
 

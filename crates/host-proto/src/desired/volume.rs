@@ -89,7 +89,7 @@ pub enum VolumeKind<'a> {
 pub fn volume_kind(options: &BTreeMap<String, String>) -> VolumeKind<'_> {
     let get = |key: &str| options.get(key).map_or("", String::as_str);
     if let Some(key) = options.keys().find(|key| !matches!(key.as_str(), "type" | "device" | "o")) {
-        return VolumeKind::Refused(format!("the option {key:?} is none of type, device and o"));
+        return VolumeKind::Refused(format!("unsupported option {key:?}; use type, device or o"));
     }
     let device = get("device");
     let words: Vec<&str> = get("o").split(',').map(str::trim).filter(|word| !word.is_empty()).collect();
@@ -104,13 +104,13 @@ pub fn volume_kind(options: &BTreeMap<String, String>) -> VolumeKind<'_> {
         "cifs" => (VolumeKind::Remote, REMOTE, device.starts_with("//"), "//server/share"),
         other => {
             return VolumeKind::Refused(format!(
-                "the type {other:?} is none of tmpfs, nfs, nfs4 and cifs, and a path of the host needs o: bind"
+                "unsupported type {other:?}; use tmpfs, nfs, nfs4 or cifs, or o: bind for a host path"
             ));
         }
     };
     let (kind, known, device_fits, device_form) = kind;
     if !device_fits {
-        return VolumeKind::Refused(format!("the device {device:?} ought to be {device_form}"));
+        return VolumeKind::Refused(format!("the device {device:?} must be {device_form}"));
     }
     let name = |word: &str| word.split_once('=').map_or(word, |(name, _)| name).to_owned();
     let stranger = words.iter().find(|word| {
@@ -121,7 +121,7 @@ pub fn volume_kind(options: &BTreeMap<String, String>) -> VolumeKind<'_> {
 }
 
 fn unknown(word: &str) -> VolumeKind<'static> {
-    VolumeKind::Refused(format!("the word {word:?} in o is not known to be harmless"))
+    VolumeKind::Refused(format!("the mount option {word:?} in o is not on the allowlist"))
 }
 
 fn host_path(path: &str) -> VolumeKind<'_> {
@@ -129,7 +129,7 @@ fn host_path(path: &str) -> VolumeKind<'_> {
     if plain {
         VolumeKind::HostPath(path)
     } else {
-        VolumeKind::Refused(format!("the device {path:?} ought to be an absolute path without \"..\""))
+        VolumeKind::Refused(format!("the device {path:?} must be an absolute path without \"..\""))
     }
 }
 

@@ -123,11 +123,11 @@ impl Admission {
         if !same_machine {
             let connected = self.live().map(|seen| seen.address.clone());
             let alert = Alert::OtherMachine { connected, newcomer: newcomer.address.clone() };
-            let text = "this token is that of another machine: join this one with a token of its own";
+            let text = "this token belongs to another machine; join this one with its own token";
             return Verdict::Refuse(duplicate(text, REFUSED_PAUSE, Some(alert)));
         }
         if let Some(left) = self.frozen_for(now, &identity.boot_id) {
-            let text = "two machines took turns at being this host: switch the copy off, or join it anew";
+            let text = "two machines alternated as this host; shut down the clone or rejoin it";
             return Verdict::Refuse(duplicate(text, left, None));
         }
         let shown = ratchet.judge(identity.session_secret_prev.as_ref());
@@ -144,7 +144,7 @@ impl Admission {
             Some(live) if alive => {
                 let alert =
                     Alert::Copy { connected: live.address.clone(), newcomer: newcomer.address.clone() };
-                let text = "this host is connected already: a copy of it must join with a token of its own";
+                let text = "this host is already connected; a clone must join with its own token";
                 Verdict::Refuse(duplicate(text, REFUSED_PAUSE, Some(alert)))
             }
             _ => self.admit(now, newcomer, shown),
@@ -180,7 +180,7 @@ impl Admission {
                     Alert::Flapping { before: last.address.clone(), newcomer: newcomer.address.clone() };
                 self.frozen = Some((boot_id.clone(), now + FROZEN_FOR));
                 self.swaps.clear();
-                let text = "two machines take turns at being this host: switch the copy off, or join it anew";
+                let text = "two machines alternate as this host; shut down the clone or rejoin it";
                 return Verdict::Refuse(duplicate(text, FROZEN_FOR, Some(alert)));
             }
         }
@@ -193,7 +193,7 @@ impl Admission {
 impl Refusal {
     /// Another newcomer of the same host is being looked at.
     pub fn busy() -> Self {
-        duplicate("another connection of this host is being looked at", Duration::from_secs(10), None)
+        duplicate("another connection from this host is being checked", Duration::from_secs(10), None)
     }
 }
 

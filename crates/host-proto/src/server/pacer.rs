@@ -140,11 +140,12 @@ impl Pacer {
 
     fn misnumbered(&self, mark: &Mark) -> Option<String> {
         if self.behind && self.applied.as_ref().is_some_and(|applied| applied.epoch == mark.epoch) {
-            return Some("the store was rolled back, and the state is not of a new epoch".to_owned());
+            return Some("the store was rolled back, but the state has no new epoch".to_owned());
         }
         let others = [self.applied.as_ref(), Some(&self.last)];
         let above = others.into_iter().flatten().filter(|other| other.epoch == mark.epoch);
         let above = above.map(|other| other.generation).max().unwrap_or(0);
-        (mark.generation <= above).then(|| format!("generation {} is not above {above}", mark.generation))
+        (mark.generation <= above)
+            .then(|| format!("generation {} is not greater than {above}", mark.generation))
     }
 }

@@ -190,13 +190,13 @@ impl Session {
     fn out_of_place(&self, frame: &Frame<ToServer>) -> Option<&'static str> {
         match (&self.phase, &frame.body) {
             (Phase::Greeting { .. }, ToServer::Hello(hello)) if hello.replicas.len() > MAX_REPLICAS => {
-                Some("more replicas than a host can have")
+                Some("too many replicas for one host")
             }
             (Phase::Greeting { .. }, ToServer::Hello(_) | ToServer::Goodbye(_)) => None,
-            (Phase::Greeting { .. }, _) => Some("the first message has to be hello"),
-            (_, ToServer::Hello(_)) => Some("hello was said already"),
+            (Phase::Greeting { .. }, _) => Some("the first message must be hello"),
+            (_, ToServer::Hello(_)) => Some("duplicate hello"),
             (Phase::Deciding(_), ToServer::Ping(_) | ToServer::Pong(_) | ToServer::Goodbye(_)) => None,
-            (Phase::Deciding(_), _) => Some("hello was not answered yet"),
+            (Phase::Deciding(_), _) => Some("message received before the hello response"),
             _ => None,
         }
     }
@@ -228,7 +228,7 @@ impl Session {
         let Some(protocol) = negotiate(self.settings.protocol, hello.protocol) else {
             let (own, theirs) = (self.settings.protocol, hello.protocol);
             let text = format!(
-                "this server speaks {}.{}, the agent {}.{}: install the agent anew from this server",
+                "protocol version mismatch: server {}.{}, agent {}.{}; reinstall the agent from this server",
                 own.major, own.minor, theirs.major, theirs.minor
             );
             let error = fatal(ErrorCode::UnsupportedProtocol, text);
@@ -272,7 +272,7 @@ impl Session {
                 Ok(text) if text.len() <= MAX_MESSAGE => self.outbox.state(text),
                 Ok(text) => {
                     let reason =
-                        format!("the state has {} bytes, a message at most {MAX_MESSAGE}", text.len());
+                        format!("the state is {} bytes, over the message limit of {MAX_MESSAGE}", text.len());
                     self.outputs.push_back(Output::NotSent { reason });
                 }
                 Err(error) => self.outputs.push_back(Output::NotSent { reason: error.to_string() }),
@@ -345,7 +345,7 @@ impl Session {
             return self.close(CloseCode::SlowConsumer, None);
         }
         if self.rotation.is_unanswered(now) {
-            let error = "the host did not answer".to_owned();
+            let error = "the host did not respond".to_owned();
             self.outputs.push_back(Output::TokenNotRotated { error });
         }
         if self.rotation.is_due(now) {

@@ -58,8 +58,7 @@ impl Trim for LogsResult {
         let Self { query_id: _, seq: _, lines, eof: _, truncated_reason } = self;
         maybe(truncated_reason, TEXT);
         if batch(lines) > 0 {
-            truncated_reason
-                .get_or_insert_with(|| "more lines came at once than a message may have".to_owned());
+            truncated_reason.get_or_insert_with(|| "too many log lines for one message".to_owned());
         }
     }
 }

@@ -32,7 +32,7 @@ impl Trim for StateApplied {
         let lost: BTreeSet<Section> = items.iter().skip(MAX_ITEMS).map(|item| item.section).collect();
         for (_, section) in sections.iter_mut().filter(|(name, _)| lost.contains(name)) {
             section.ok = false;
-            section.error.get_or_insert_with(|| "more of its items failed than can be told".to_owned());
+            section.error.get_or_insert_with(|| "too many failed items to report".to_owned());
         }
         list(items, MAX_ITEMS);
         list(replicas, MAX_REPLICAS);

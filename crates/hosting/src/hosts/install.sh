@@ -5,7 +5,7 @@ set -eu
 
 url='@URL@'
 token=${1:-}
-[ -n "$token" ] || { echo 'muster-join: give the join token as the first argument' >&2; exit 64; }
+[ -n "$token" ] || { echo 'muster-join: pass the join token as the first argument' >&2; exit 64; }
 shift
 
 authority='@AUTHORITY@'
@@ -22,10 +22,10 @@ case $arch in
   amd64) arch=x86_64 ;;
   arm64) arch=aarch64 ;;
 esac
-[ "$(id -u)" = 0 ] || { echo 'muster-join: this needs root: run it with sudo' >&2; exit 77; }
-[ "$(uname -s)" = Linux ] || { echo "muster-join: hosts run Linux, this is $(uname -s)" >&2; exit 69; }
+[ "$(id -u)" = 0 ] || { echo 'muster-join: must be run as root; use sudo' >&2; exit 77; }
+[ "$(uname -s)" = Linux ] || { echo "muster-join: hosts require Linux, but this is $(uname -s)" >&2; exit 69; }
 hash=$(hash_of "$arch") || {
-  echo "muster-join: $url has no agent for $arch: put one into its data directory as agents/muster-$arch" >&2
+  echo "muster-join: $url has no agent binary for $arch; put one in its data directory as agents/muster-$arch" >&2
   exit 69
 }
 
@@ -41,11 +41,11 @@ if [ -n "$authority" ]; then
   fetch="$fetch --cacert $ca"
 fi
 if [ -x "$into/muster" ] && echo "$hash  $into/muster" | sha256sum -c --quiet >/dev/null 2>&1; then
-  echo "muster-join: the agent is here already"
+  echo "muster-join: the agent is already installed"
 else
-  echo "muster-join: fetching the agent for $arch"
+  echo "muster-join: downloading the agent for $arch"
   $fetch "$url/api/agent/v1/binary/$arch" -o "$new"
-  echo "$hash  $new" | sha256sum -c --quiet || { echo 'muster-join: the agent that came is not the one that was promised' >&2; exit 65; }
+  echo "$hash  $new" | sha256sum -c --quiet || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
   chmod 755 "$new"
   mv -f "$new" "$into/muster"
 fi

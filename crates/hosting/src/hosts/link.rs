@@ -75,7 +75,7 @@ pub(crate) async fn serve(
     // A server that stops waits for the end of its connections before it closes the database, and no longer.
     let _ = services.store.hosts_seen(vec![(id.clone(), connection.heard.at())]).await;
     if services.live.end(&id, number, silent_since) {
-        tracing::info!(host = %id, "host {} is disconnected", connection.arrival.link.host.name);
+        tracing::info!(host = %id, "host {} disconnected", connection.arrival.link.host.name);
         crate::live::tell_of_silence(&services.hub, &id, silent_since);
     }
 }
@@ -235,7 +235,7 @@ impl Connection {
                 Output::StoreIsBehind { applied } => {
                     self.services.alert(
                         &self.id,
-                        format!("it has applied generation {applied}, which this server never made"),
+                        format!("it applied generation {applied}, which this server never issued"),
                     );
                     self.epoch_due = true;
                 }
@@ -244,7 +244,7 @@ impl Connection {
                 Output::RotateToken => Box::pin(self.rotate()).await,
                 Output::TokenRotated => Box::pin(self.rotated()).await,
                 Output::TokenNotRotated { error } => {
-                    self.services.alert(&self.id, format!("its token could not be replaced: {error}"));
+                    self.services.alert(&self.id, format!("cannot rotate its token: {error}"));
                 }
                 Output::Degraded(degraded) => {
                     self.services.live.with(&self.id, |entry| entry.known.degraded = degraded);
@@ -256,10 +256,11 @@ impl Connection {
                     });
                 }
                 Output::Left { reason } => {
-                    tracing::info!(host = %self.id, "host {} leaves: {reason}", self.name())
+                    tracing::info!(host = %self.id, "host {} is disconnecting: {reason}", self.name())
                 }
                 Output::NotSent { reason } => {
-                    tracing::error!(host = %self.id, "the state of host {} was not sent: {reason}", self.name());
+                    tracing::error!(host = %self.id, "cannot send the desired state to host {}: {reason}",
+                        self.name());
                 }
             }
         }
@@ -350,14 +351,15 @@ impl Connection {
         let now = clock::now();
         let until = now.after(host_proto::limits::TOKEN_GRACE);
         match self.services.store.confirm_host_token(self.id.clone(), token, now, until).await {
-            Ok(_) => tracing::info!(host = %self.id, "host {} has a new token", self.name()),
+            Ok(_) => tracing::info!(host = %self.id, "rotated the token of host {}", self.name()),
             Err(error) => self.failed(&error),
         }
     }
 
     fn failed(&self, error: &StoreError) {
         let error: &dyn std::error::Error = error;
-        tracing::error!(error, host = %self.id, "what host {} said or should be told could not be stored or read", self.name());
+        tracing::error!(error, host = %self.id, "cannot store the report or load the desired state of \
+             host {}", self.name());
     }
 
     fn refuse(&mut self, code: CloseCode, error: ErrorMessage) {

@@ -49,7 +49,7 @@ impl Services {
                     let Some(host) = hosts.iter().find(|view| view.host.id == host_id) else { continue };
                     // Nobody is sent to a host without all that its release names.
                     if let Some(lacks) = lacks(release) {
-                        tracing::error!(host = %host_id, "no replica is made: {lacks}");
+                        tracing::error!(host = %host_id, "cannot create a replica: {lacks}");
                         continue;
                     }
                     self.volumes(world, release, host, &mut given, now)?;
@@ -60,7 +60,7 @@ impl Services {
                     let previous: Vec<Address> = previous.flat_map(|it| it.addresses.clone()).collect();
                     let addresses = self.addresses(world, release, host, &previous, &mut given).await?;
                     let Some(addresses) = addresses else {
-                        tracing::error!(host = %host_id, "no addresses are left for another network or replica");
+                        tracing::error!(host = %host_id, "no free addresses for another network or replica");
                         continue;
                     };
                     ProjectWrite::Add(Box::new(Replica {
@@ -123,7 +123,7 @@ impl Services {
             }
             let mut place = volume_place(world, host.clone(), spec.clone(), now)?;
             if let Left::There(_, it) = left(world, &spec.name, std::slice::from_ref(view)) {
-                tracing::warn!(%host, "{} takes over the volume {}", world.project.name, it.name);
+                tracing::warn!(%host, "{} adopts volume {}", world.project.name, it.name);
                 (place.id, place.spec.engine_name) = (it.volume_id.clone(), None);
             }
             given.volumes.push(place.clone());
@@ -203,7 +203,8 @@ impl Services {
         if let Some(place) = known_place(world, host, &spec.name) {
             let Some(why) = lost(world, view, place) else { return Ok(Some(place.clone())) };
             let name = &spec.name;
-            tracing::warn!(%host, "the network {name} of {} gets other addresses: {why}", world.project.name);
+            tracing::warn!(%host, "assigning a new subnet to network {name} of {}: {why}",
+                world.project.name);
             given.writes.push(ProjectWrite::Leave(place.id.clone()));
         }
         let mut blocks = view.blocks.clone();

@@ -69,7 +69,7 @@ impl Services {
                 Ok(Moved::Waits(until)) => return until,
                 Err(error) => {
                     let error: &dyn std::error::Error = &error;
-                    tracing::error!(error, %project, "a step of the project {project} failed");
+                    tracing::error!(error, %project, "cannot reconcile project {project}");
                     return Some(RETRY);
                 }
             }
@@ -194,7 +194,7 @@ fn tell(world: &ProjectWorld, changes: &[Change]) {
     let project = &world.project.name;
     for change in changes {
         if let Change::Leave { why, .. } = change {
-            tracing::warn!(project, "a network of {project} gets other addresses: {why}");
+            tracing::warn!(project, "assigning a new subnet to a network of {project}: {why}");
         }
         if let Change::Deployment { state, reason } = change {
             let number = world.deployment.as_ref().map_or(0, |it| it.id.0);
@@ -202,7 +202,11 @@ fn tell(world: &ProjectWorld, changes: &[Change]) {
                 DeploymentState::RollingBack => {
                     // A container could forge lines of this log.
                     let reason = reason.as_deref().map(first_line).unwrap_or_default();
-                    tracing::warn!(project, number, "deployment {number} of {project} goes back: {reason}");
+                    tracing::warn!(
+                        project,
+                        number,
+                        "deployment {number} of {project} is rolling back: {reason}"
+                    );
                 }
                 state => {
                     let state = state.as_str();

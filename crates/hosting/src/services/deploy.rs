@@ -51,7 +51,7 @@ pub(crate) enum DeployError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A file cannot be kept.
-    #[error("a file of the project cannot be kept")]
+    #[error("cannot store a project file")]
     File(#[from] FileError),
 }
 
@@ -80,7 +80,7 @@ impl Wish {
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         if files.is_empty() {
-            return Err(DeployError::Input("there is no Compose file".to_owned()));
+            return Err(DeployError::Input("no Compose file provided".to_owned()));
         }
         let input = compose::Input {
             files: &files,
@@ -102,7 +102,7 @@ impl Wish {
                 SecretSource::Variable(name) => {
                     let value = body.variables.get(name).ok_or_else(|| {
                         DeployError::Input(format!(
-                            "the secret {} wants the variable {name}, which is not set",
+                            "the secret {} requires the variable {name}, which is not set",
                             secret.name
                         ))
                     })?;
@@ -128,9 +128,11 @@ impl Wish {
 
 fn decoded(files: &BTreeMap<String, String>, path: &str) -> Result<Vec<u8>, DeployError> {
     let text = files.get(path).ok_or_else(|| {
-        DeployError::Input(format!("the file {path} that the Compose files name was not sent along"))
+        DeployError::Input(format!("the file {path} was not given, but the Compose files reference it"))
     })?;
-    STANDARD.decode(text).map_err(|_| DeployError::Input(format!("the content of {path} is no base64")))
+    STANDARD
+        .decode(text)
+        .map_err(|_| DeployError::Input(format!("the content of {path} is not valid base64")))
 }
 
 /// Which version of each file is meant.
@@ -284,7 +286,7 @@ fn add_stored(wish: &Wish, known: &[FileVersion], files: &mut Files) -> Result<(
         let found = found.ok_or_else(|| {
             let project = &wish.compose.name;
             DeployError::Refused(vec![format!(
-                "the secret {stored} is not set: muster secrets set {project}/{stored} sets it"
+                "the secret {stored} is not set; set it with muster secrets set {project}/{stored}"
             )])
         })?;
         files.insert((FileKind::Secret, name.clone()), found.id.clone());

@@ -19,7 +19,7 @@ pub(crate) enum FileError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// It cannot be sealed.
-    #[error("it cannot be sealed")]
+    #[error("encryption failed")]
     Seal(#[from] SealError),
 }
 

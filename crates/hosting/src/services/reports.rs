@@ -119,7 +119,7 @@ impl Services {
         if gone.is_empty() {
             return Ok(());
         }
-        tracing::info!(host = %id, "host {id} has deleted {} volumes, as it was told", gone.len());
+        tracing::info!(host = %id, "host {id} deleted {} volumes as requested", gone.len());
         for project in self.store.volumes_gone(id.clone(), gone).await? {
             self.look_at(project);
         }

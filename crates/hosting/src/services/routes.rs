@@ -57,7 +57,7 @@ fn said(problems: &[compose::Problem]) -> String {
     let errors: Vec<&compose::Problem> =
         problems.iter().filter(|it| it.severity == model::document::Severity::Error).collect();
     match errors.as_slice() {
-        [] => "they have problems".to_owned(),
+        [] => "validation failed".to_owned(),
         [first] => first.to_string(),
         [first, rest @ ..] => format!("{first} (and {} more)", rest.len()),
     }

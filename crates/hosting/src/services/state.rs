@@ -76,7 +76,7 @@ impl Services {
                 }
                 Err(error) => {
                     let error: &dyn std::error::Error = &error;
-                    tracing::error!(error, file = %id, "the file {id} of a project cannot be opened");
+                    tracing::error!(error, file = %id, "cannot decrypt project file {id}");
                 }
             }
         }
@@ -95,7 +95,7 @@ impl Services {
                 }),
                 Err(error) => {
                     let (registry, error): (_, &dyn std::error::Error) = (&credential.registry, &error);
-                    tracing::error!(error, registry, "the credential for {registry} cannot be opened");
+                    tracing::error!(error, registry, "cannot decrypt the credential for {registry}");
                 }
             }
         }

@@ -86,7 +86,7 @@ impl<'de> Visitor<'de> for Seed {
         while let Some(key) = map.next_key::<String>()? {
             if !seen.insert(key.clone()) {
                 let short: String = key.chars().take(64).collect();
-                return Err(A::Error::custom(format_args!("the key {short:?} occurs twice")));
+                return Err(A::Error::custom(format_args!("duplicate key {short:?}")));
             }
             entries.push(Entry { key, place: self.0, value: map.next_value_seed(self)? });
         }
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn an_error_in_json_has_its_place() {
         assert_eq!(error("{\n \"a\": 1,\n}"), (3, 1, "trailing comma".to_owned()));
-        assert_eq!(error("{\"a\": 1,\n\"a\": 2}"), (2, 3, "the key \"a\" occurs twice".to_owned()));
+        assert_eq!(error("{\"a\": 1,\n\"a\": 2}"), (2, 3, "duplicate key \"a\"".to_owned()));
         assert_eq!(error("1 2"), (1, 3, "trailing characters".to_owned()));
         assert_eq!(error(""), (1, 0, "EOF while parsing a value".to_owned()));
         assert_eq!(error(&"[".repeat(1 << 20)).2, "recursion limit exceeded");

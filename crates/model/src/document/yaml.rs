@@ -171,7 +171,7 @@ impl<'b> Builder<'b> {
         match self.budget.0.checked_sub(nodes) {
             Some(left) => self.budget.0 = left,
             None => {
-                let reason = format!("more than {MAX_NODES} values, aliases followed");
+                let reason = format!("more than {MAX_NODES} values after expanding aliases");
                 return Err(ParseError { place, reason });
             }
         }
@@ -193,7 +193,7 @@ impl<'b> Builder<'b> {
                 Some((text, _)) if text == "<<" => merge(merges, &node, place)?,
                 Some((text, place)) => {
                     if !seen.insert(text.clone()) {
-                        let reason = format!("the key {} occurs twice", quoted(&text));
+                        let reason = format!("duplicate key {}", quoted(&text));
                         return Err(ParseError { place, reason });
                     }
                     entries.push(Entry { key: text, place, value: node });
@@ -219,7 +219,7 @@ fn place(file: u16, line: usize, column: usize) -> Place {
 }
 
 fn too_deep(place: Place) -> ParseError {
-    ParseError { place, reason: format!("values lie more than {MAX_DEPTH} deep in each other") }
+    ParseError { place, reason: format!("values are nested more than {MAX_DEPTH} deep") }
 }
 
 fn is_text_tag(tag: &Tag) -> bool {
@@ -229,7 +229,7 @@ fn is_text_tag(tag: &Tag) -> bool {
 fn key_text(node: &Node, place: Place) -> Result<String, ParseError> {
     match node.text() {
         Some(text) => Ok(text.to_owned()),
-        None => Err(ParseError { place, reason: "a key must be a single value".to_owned() }),
+        None => Err(ParseError { place, reason: "a key must be a scalar".to_owned() }),
     }
 }
 

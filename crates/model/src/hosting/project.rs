@@ -122,7 +122,7 @@ pub struct Subnet {
 
 /// A text that is no block of addresses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no block of IPv4 addresses, such as 10.208.0.0/12")]
+#[error("invalid IPv4 CIDR {0:?}; use one like 10.208.0.0/12")]
 pub struct BadSubnet(String);
 
 impl Subnet {

@@ -22,7 +22,7 @@ pub(super) fn is_bare(c: char) -> bool {
 
 pub(super) fn selector(text: &str) -> Result<Selector, ParseError> {
     if text.len() > MAX_TEXT {
-        let reason = format!("a selector has at most {MAX_TEXT} bytes, this has {}", text.len());
+        let reason = format!("a selector can have at most {MAX_TEXT} bytes, got {}", text.len());
         return Err(ParseError { column: 1, reason });
     }
     let mut reader = Reader { rest: text, column: 1 };
@@ -139,7 +139,7 @@ impl Reader<'_> {
                     let reason = format!("expected a comma or a closing parenthesis, found {c:?}");
                     return Err(ParseError { column: self.column - 1, reason });
                 }
-                None => return Err(self.error("the list is not closed")),
+                None => return Err(self.error("unterminated list")),
             }
         }
     }
@@ -165,7 +165,7 @@ impl Reader<'_> {
                 Ok(word)
             }
             Some(c) => Err(self.error(format!("expected {what}, found {c:?}"))),
-            None => Err(self.error(format!("expected {what}, found the end"))),
+            None => Err(self.error(format!("expected {what}, found end of input"))),
         }
     }
 
@@ -185,7 +185,7 @@ impl Reader<'_> {
                 },
                 Some(c) => word.push(c),
                 None => {
-                    return Err(ParseError { column: start, reason: "the quote is not closed".to_owned() });
+                    return Err(ParseError { column: start, reason: "unterminated quote".to_owned() });
                 }
             }
         }

@@ -82,17 +82,17 @@ fn no_requirement_is_everything() {
 fn an_error_points_to_the_column() {
     let error = |text: &str| Selector::parse(text).unwrap_err().to_string();
     assert_eq!(error("a=b c=d"), "column 5: expected a comma, found 'c'");
-    assert_eq!(error("a=b,"), "column 5: expected a key, found the end");
+    assert_eq!(error("a=b,"), "column 5: expected a key, found end of input");
     assert_eq!(error("é!b"), "column 3: expected \"!=\"");
     assert_eq!(error("a in b"), "column 6: expected a list in parentheses");
-    assert_eq!(error("a in (b"), "column 8: the list is not closed");
+    assert_eq!(error("a in (b"), "column 8: unterminated list");
     assert_eq!(error("a in ()"), "column 7: expected a value, found ')'");
     assert_eq!(error("a like b"), "column 3: expected =, ==, !=, in, notin or a comma, found \"like\"");
-    assert_eq!(error("a=\"b"), "column 3: the quote is not closed");
+    assert_eq!(error("a=\"b"), "column 3: unterminated quote");
     assert_eq!(error("\"\"=b"), "column 1: a key must not be empty");
     assert_eq!(error("a='\\x'"), "column 5: after a backslash comes a quote or a backslash");
     assert!(error(&"a".repeat(5000)).contains("at most 4096 bytes"));
-    assert!(error(&"a,".repeat(40)).contains("found the end"));
+    assert!(error(&"a,".repeat(40)).contains("found end of input"));
     assert!(error(&vec!["a"; 40].join(",")).contains("more than 32 requirements"));
 }
 

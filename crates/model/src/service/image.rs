@@ -44,21 +44,21 @@ pub enum InvalidImage {
     Empty,
     /// The repository breaks the rule.
     #[error(
-        "{0:?} is no repository: parts between / have lower-case letters and digits, with one . one or two _ or any \
-         number of - between them"
+        "invalid repository {0:?}; each path component must be lowercase letters and digits, separated by \
+         one dot, one or two underscores, or hyphens"
     )]
     Repository(String),
     /// The registry breaks the rule.
-    #[error("{0:?} is no registry: a host name or an address, with a port after a colon")]
+    #[error("invalid registry {0:?}; use a hostname or IP address with an optional :port")]
     Registry(String),
     /// The tag breaks the rule.
-    #[error("{0:?} is no tag: letters, digits, _ . - and at most {MAX_TAG} of them, the first no . or -")]
+    #[error("invalid tag {0:?}; use up to {MAX_TAG} letters, digits and _ . -, not starting with . or -")]
     Tag(String),
     /// The digest breaks the rule.
-    #[error("{0:?} is no digest: sha256: and 64 hexadecimal digits in lower case")]
+    #[error("invalid digest {0:?}; use sha256: and 64 lowercase hexadecimal digits")]
     Digest(String),
     /// Registry and repository are too long.
-    #[error("the name of an image has at most {MAX_NAME} characters")]
+    #[error("an image name must be at most {MAX_NAME} characters")]
     TooLong,
 }
 

@@ -80,7 +80,7 @@ fn a_document_reads_back() {
 #[test]
 fn a_newer_document_is_refused_whatever_its_shape() {
     let error = ServiceSpec::from_json(r#"{"format":2,"pod":{}}"#).unwrap_err();
-    assert_eq!(error.to_string(), "has format 2; this program reads up to 1");
+    assert_eq!(error.to_string(), "has format 2; this version reads up to 1");
     assert!(matches!(ServiceSpec::from_json("{}"), Err(InvalidSpec::Json(_))));
     let bad_image = small().to_json().unwrap().replace("library/nginx", "library/NGINX");
     assert!(matches!(ServiceSpec::from_json(&bad_image), Err(InvalidSpec::Json(_))));

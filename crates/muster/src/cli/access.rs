@@ -196,10 +196,10 @@ pub(crate) struct AuditArgs {
     #[arg(long)]
     pub(crate) object: Option<String>,
     /// Show entries since a relative time (30m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
-    #[arg(long, value_name = "MOMENT")]
+    #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Show entries before this time; same format as --since
-    #[arg(long, value_name = "MOMENT")]
+    #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
     /// Maximum number of entries, newest first
     #[arg(long, value_name = "COUNT", default_value_t = 100,

@@ -37,19 +37,19 @@ pub(crate) struct Places {
     #[arg(long, env = "MUSTER_AGENT_IDENTITY", default_value = "/etc/5050/agent.json", value_name = "FILE")]
     pub(crate) identity: PathBuf,
     /// Directory for persistent state
-    #[arg(long, env = "MUSTER_AGENT_DATA_DIR", default_value = "/var/lib/5050", value_name = "FOLDER")]
+    #[arg(long, env = "MUSTER_AGENT_DATA_DIR", default_value = "/var/lib/5050", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
     /// In-memory directory for runtime state, lost on reboot
-    #[arg(long, env = "MUSTER_AGENT_RUN_DIR", default_value = "/run/5050", value_name = "FOLDER")]
+    #[arg(long, env = "MUSTER_AGENT_RUN_DIR", default_value = "/run/5050", value_name = "DIR")]
     pub(crate) run_dir: PathBuf,
     /// Container engine socket; falls back to DOCKER_HOST
     #[arg(long, env = "MUSTER_AGENT_DOCKER", value_name = "SOCKET")]
     pub(crate) docker: Option<String>,
     /// Address pool for project networks across all hosts
-    #[arg(long, env = "MUSTER_AGENT_NETWORK_RANGE", default_value = "10.208.0.0/12", value_name = "BLOCK")]
+    #[arg(long, env = "MUSTER_AGENT_NETWORK_RANGE", default_value = "10.208.0.0/12", value_name = "CIDR")]
     pub(crate) network_range: String,
     /// Allow services to mount this host directory and its contents (repeatable)
-    #[arg(long, env = "MUSTER_AGENT_ALLOW_HOST_PATHS", value_delimiter = ',', value_name = "FOLDER")]
+    #[arg(long, env = "MUSTER_AGENT_ALLOW_HOST_PATHS", value_delimiter = ',', value_name = "DIR")]
     pub(crate) allow_host_path: Vec<PathBuf>,
 }
 

@@ -136,7 +136,7 @@ pub(crate) struct LogsArgs {
     #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=500))]
     pub(crate) tail: u32,
     /// Show logs since a relative time (10m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
-    #[arg(long, value_name = "WHEN")]
+    #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Filter by replica number
     #[arg(long, value_name = "NUMBER")]

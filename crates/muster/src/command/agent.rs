@@ -69,7 +69,7 @@ pub(crate) fn socket_of(said: Option<String>) -> Result<PathBuf, Failure> {
         (Some(path), _) => Ok(PathBuf::from(path)),
         (None, false) => Ok(PathBuf::from(text)),
         (None, true) => Err(Failure::usage(format!(
-            "{text}: the agent reaches the container engine by a socket on this machine only"
+            "{text}: the agent can only reach the container engine through a local socket"
         ))),
     }
 }
@@ -118,9 +118,7 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     let joined = host_agent::join(&options).await.map_err(|error| {
         let failure = Failure::of(&error);
         match error {
-            JoinFailure::Unreachable(_) => {
-                failure.hint("Nothing is lost: the same command can be run again.")
-            }
+            JoinFailure::Unreachable(_) => failure.hint("It is safe to run the same command again."),
             JoinFailure::Already { .. } => match again("leave", &agent) {
                 Ok(command) => failure.hint(format!("Run: {command}")),
                 Err(_) => failure,
@@ -128,22 +126,21 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
             _ => failure,
         }
     })?;
-    output::line(&format!("This machine is the host {} ({}).", joined.name, joined.host_id))?;
+    output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
     match (args.start, units::has_systemd()) {
         (true, true) => {
             let program = std::env::current_exe().map_err(|error| Failure::of(&error))?;
             units::install(&program, &agent).await.map_err(|error| Failure::of(&error))?;
-            output::line("Its agent runs, and is started at each boot: systemctl status muster-agent.")
+            output::line("The agent is running and starts at boot: systemctl status muster-agent.")
         }
         (true, false) => output::line(&format!(
-            "systemd does not run here, so nothing was started. Start the agent now and at each boot, and keep it running:\n\
-             \x20   {}\n\
-             At each boot, and only then, run this first, before the container engine starts:\n\
-             \x20   {}",
+            "systemd is not running, so nothing was started. Start the agent now and at each boot, and \
+             keep it running:\n\x20   {}\nAt boot only, run this first, before the container engine \
+             starts:\n\x20   {}",
             again("run", &agent)?,
             again("boot", &agent)?,
         )),
-        (false, _) => output::line(&format!("This runs its agent:\n    {}", again("run", &agent)?)),
+        (false, _) => output::line(&format!("Start the agent with:\n    {}", again("run", &agent)?)),
     }
 }
 
@@ -155,9 +152,9 @@ fn token(args: &JoinArgs) -> Result<Secret, Failure> {
         }
         None => std::io::stdin().lock().take(MAX_TOKEN).read_to_string(&mut text),
     };
-    read.map_err(|error| Failure::new(Kind::Usage, format!("the join token cannot be read: {error}")))?;
+    read.map_err(|error| Failure::new(Kind::Usage, format!("cannot read the join token: {error}")))?;
     if text.trim().is_empty() {
-        return Err(Failure::usage("there is no join token"));
+        return Err(Failure::usage("no join token provided"));
     }
     Ok(Secret::new(text.trim()))
 }
@@ -188,7 +185,7 @@ async fn boot(options: Options) -> Result<(), Failure> {
     for failed in &booted.failed {
         tracing::warn!("{failed}");
     }
-    tracing::info!("in place: {}", booted.done.join(", "));
+    tracing::info!("restored: {}", booted.done.join(", "));
     Ok(())
 }
 
@@ -215,14 +212,14 @@ fn status(args: StatusArgs) -> Result<(), Failure> {
         format!("server     {}", status.server),
     ];
     match &status.running {
-        None => lines.push("agent      does not run".to_owned()),
+        None => lines.push("agent      not running".to_owned()),
         Some(running) => {
-            lines.push(format!("agent      runs as process {} (version {})", running.pid, running.version));
+            lines.push(format!("agent      running, pid {} (version {})", running.pid, running.version));
             let since = &running.since;
             lines.push(match (running.online, &running.reason) {
                 (true, _) => format!("connected  since {since}"),
-                (false, None) => format!("connected  not yet, since {since}"),
-                (false, Some(reason)) => format!("connected  not since {since}: {reason}"),
+                (false, None) => format!("connected  no, connecting since {since}"),
+                (false, Some(reason)) => format!("connected  no, disconnected since {since}: {reason}"),
             });
             let replicas = counted(running.replicas, "replica", "replicas");
             lines.push(format!("state      {} with {replicas}", running.generation));
@@ -237,13 +234,14 @@ async fn leave(args: LeaveArgs) -> Result<(), Failure> {
     let known = host_agent::status(&options).map_err(|error| Failure::of(&error))?;
     let plan = if args.remove_containers {
         format!(
-            "{} stops being a host: its agent ends, its containers and networks are removed, its volumes stay.",
+            "Remove host {} from this machine: the agent stops, containers and networks are removed, \
+             volumes are kept.",
             known.name
         )
     } else {
         format!(
-            "{} stops being a host: its agent ends, its containers go on until somebody stops them. Their names and \
-             published ports are served until the next boot.",
+            "Remove host {} from this machine: the agent stops, containers keep running. DNS and \
+             published ports keep working until the next boot.",
             known.name
         )
     };
@@ -252,7 +250,7 @@ async fn leave(args: LeaveArgs) -> Result<(), Failure> {
     }
     let left =
         host_agent::leave(&options, args.remove_containers).await.map_err(|error| Failure::of(&error))?;
-    output::line(&format!("{} is no host any more.", known.name))?;
+    output::line(&format!("{} is no longer a host.", known.name))?;
     if args.remove_containers {
         output::line(&format!(
             "Removed: {}, {}.",
@@ -261,12 +259,12 @@ async fn leave(args: LeaveArgs) -> Result<(), Failure> {
         ))?;
     }
     if !left.volumes.is_empty() {
-        output::line(&format!("Volumes that are left: {}.", left.volumes.join(", ")))?;
+        output::line(&format!("Remaining volumes: {}.", left.volumes.join(", ")))?;
     }
     match known.running.is_some_and(|running| running.removed) {
-        true => output::line("The control plane has removed it already."),
+        true => output::line("It was already removed from the control plane."),
         false => output::line(&format!(
-            "The control plane lists it until it is removed there: muster hosts rm {}",
+            "To remove it from the control plane: muster hosts rm {}",
             output::safe(&known.name)
         )),
     }

@@ -215,7 +215,7 @@ fn page(agent: &AgentDetail) -> String {
     for drift in agent.drift.iter().flatten() {
         let runs = drift.effective.as_deref().unwrap_or("nothing");
         lines.push(format!(
-            "\ndrift at {}: given {}, runs {}",
+            "\ndrift at {}: assigned {}, effective {}",
             safe(&drift.path),
             if drift.offered.is_empty() { "an empty value".to_owned() } else { safe(&drift.offered) },
             safe(runs)

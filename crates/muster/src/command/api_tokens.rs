@@ -51,7 +51,7 @@ async fn create(args: ApiTokensCreate, global: &Global) -> Result<(), Failure> {
     let created = client(&connection, global)?.create_api_token(&new).await?;
     let table = || {
         format!(
-            "{}\nThis token ({}, id {}, {}) is shown once. Commands take it from MUSTER_TOKEN, programs send it as: \
+            "{}\nThis token ({}, id {}, {}) is shown once. Set MUSTER_TOKEN for the CLI, or send it as: \
              Authorization: Bearer <token>",
             created.token,
             safe(&created.item.label),
@@ -67,14 +67,14 @@ async fn revoke(args: ApiTokensRevoke, global: &Global) -> Result<(), Failure> {
     let tokens = client.api_tokens().await?;
     let token = tokens.items.iter().find(|token| token.id == args.id);
     let token =
-        token.ok_or_else(|| Failure::new(Kind::NotFound, format!("there is no API token {}", args.id)))?;
+        token.ok_or_else(|| Failure::new(Kind::NotFound, format!("API token {} not found", args.id)))?;
     if !args.yes {
         let (label, owner) = (safe(&token.label), safe(&token.created_by));
         confirm(&format!(
-            "Revoke API token {} ({label}) of {owner}: it is worth nothing at once.",
+            "Revoke API token {} ({label}) of {owner}: it stops working immediately.",
             token.id
         ))?;
     }
     client.revoke_api_token(&args.id).await?;
-    output::line(&format!("API token {} is revoked.", args.id))
+    output::line(&format!("API token {} revoked.", args.id))
 }

@@ -33,7 +33,7 @@ pub(super) async fn apply(args: ConfigsApply, global: &Global) -> Result<(), Fai
         None => items(paths)?,
     };
     if items.is_empty() {
-        return Err(Failure::usage("there are no files to apply"));
+        return Err(Failure::usage("no files to apply"));
     }
     let (mut outcomes, mut failures) = (Vec::new(), Vec::new());
     for item in items {
@@ -77,8 +77,8 @@ fn told(outcome: &Outcome, dry_run: bool) -> String {
     }
     if *outcome == "changed" && *assignments > 0 {
         let go_on = match assignments {
-            1 => "1 assignment goes on with what it gives".to_owned(),
-            more => format!("{more} assignments go on with what they give"),
+            1 => "1 assignment keeps its current revision".to_owned(),
+            more => format!("{more} assignments keep their current revisions"),
         };
         text.push_str(&format!("; {go_on}: muster assignments list --config {}", safe(config)));
     }

@@ -35,17 +35,19 @@ fn contents(counts: &Counts) -> String {
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     let made = archive::backup(&args.data_dir, &args.to, env!("CARGO_PKG_VERSION")).map_err(failed)?;
     let mut lines = vec![format!("{}: {}, {} bytes", args.to.display(), contents(&made.counts), made.bytes)];
-    lines.push("It is not encrypted: files of configurations and Compose files, with whatever secrets people wrote into them,".into());
     lines.push(
-        "and what agents reported can be read by whoever has it. Keep it like the server's own disk.".into(),
+        "The backup is not encrypted: anyone who has it can read configurations and Compose files, \
+         including inline secrets,"
+            .into(),
     );
+    lines.push("and agent reports. Protect it like the server's disk.".into());
     if let Some(key) = made.key_id {
         lines.push(format!(
-            "Sealed, with key {key}, are only secrets and configs of projects, passwords of registries, and the server's own \
-             secrets."
+            "Only project secrets and configs, registry passwords and the server's own secrets are \
+             encrypted, with key {key}."
         ));
         lines.push(
-            "The key file is NOT in it, and without that they are lost: keep a copy of it elsewhere.".into(),
+            "The key file is NOT included, and they are lost without it: back it up separately.".into(),
         );
     }
     output::line(&lines.join("\n"))
@@ -71,7 +73,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         (Some(key), None) => {
             let key = output::safe(&key);
             lines.push(format!(
-                "Put the key file (key {key}) at {directory}/master.key, or name it with --key-file."
+                "Put the key file (key {key}) at {directory}/master.key, or pass it with --key-file."
             ));
             lines.push(format!("Then start it with: muster server --data-dir {directory}"));
         }
@@ -79,7 +81,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     }
     if nix::unistd::geteuid().is_root() {
         lines.push(format!(
-            "It belongs to root: when the server runs as another user, chown -R that user {directory} comes first."
+            "The directory is owned by root. If the server runs as another user, first run: chown -R USER \
+             {directory}"
         ));
     }
     output::line(&lines.join("\n"))

@@ -123,8 +123,8 @@ fn as_it_is(one: &Assignment) -> PreviewRequest {
 
 fn changeable(one: Assignment) -> Result<Assignment, Failure> {
     if one.state == "clearing" {
-        let text = format!("assignment {} is being cleared and cannot be changed any more", one.id);
-        return Err(Failure::new(Kind::Conflict, text).hint("Make a new one: muster assignments create"));
+        let text = format!("assignment {} is being cleared and can no longer be changed", one.id);
+        return Err(Failure::new(Kind::Conflict, text).hint("Create a new one: muster assignments create"));
     }
     Ok(one)
 }
@@ -172,7 +172,10 @@ fn told(one: &Assignment, patch: &AssignmentPatch) -> String {
     let mut lines = vec![format!("Change assignment {} ({}).", one.id, safe(&one.config))];
     if let Some(selector) = selector {
         lines.push(format!("selector: {} -> {}", selector_text(&one.selector), selector_text(selector)));
-        lines.push("Agents that do not match any more run on, or get what another assignment gives.".into());
+        lines.push(
+            "Agents that no longer match keep their configuration, unless another assignment matches them."
+                .into(),
+        );
     }
     if let Some(priority) = priority {
         lines.push(format!("priority: {} -> {priority}", one.priority));

@@ -73,13 +73,13 @@ pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignmen
     match found.as_slice() {
         [one] => Ok(client.assignment(&one.id).await?),
         [] => {
-            let text = format!("no assignment has the id {text:?} or gives a configuration of that name");
-            Err(Failure::new(Kind::NotFound, text).hint("muster assignments list shows them."))
+            let text = format!("assignment {text:?} not found by ID or configuration name");
+            Err(Failure::new(Kind::NotFound, text).hint("See `muster assignments list`."))
         }
         several => {
             let ids: Vec<_> = several.iter().map(|one| one.id.as_str()).collect();
-            let text = format!("several assignments give {}: {}", safe(text), ids.join(", "));
-            Err(Failure::usage(text).hint("Say which one by its id."))
+            let text = format!("several assignments use {}: {}", safe(text), ids.join(", "));
+            Err(Failure::usage(text).hint("Specify the assignment ID."))
         }
     }
 }
@@ -105,7 +105,7 @@ fn print(args: &AssignmentsList, page: &AssignmentStatusPage) -> Result<(), Fail
         if page.items.is_empty() {
             return match (&args.config, &args.state) {
                 (None, None) => {
-                    "There is no assignment. Make one: muster assignments create CONFIG -l SELECTOR"
+                    "No assignments yet. Create one: muster assignments create CONFIG -l SELECTOR"
                 }
                 _ => "No assignments match.",
             }
@@ -224,11 +224,11 @@ async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failur
 /// What would happen, in one sentence, and the agents that were asked for.
 pub(super) fn plan(preview: &Preview) -> String {
     if preview.matched == 0 {
-        return "It matches no agent now.".to_owned();
+        return "No agents currently match.".to_owned();
     }
     let Preview { matched, gets, changes, offline, incapable, outranked, overridden, batches, agents, total } =
         preview;
-    let back = ("is offline and gets it when it comes back", "are offline and get it when they come back");
+    let back = ("is offline and gets it on reconnect", "are offline and get it on reconnect");
     let mut text = format!(
         "{}: {}, {}, in {}. {}, {incapable} cannot be configured, {}, {}.",
         counted(*matched, "agent matches", "agents match"),
@@ -236,7 +236,7 @@ pub(super) fn plan(preview: &Preview) -> String {
         counted(*changes, "of them changes", "of them change"),
         counted(*batches, "batch", "batches"),
         counted(*offline, back.0, back.1),
-        counted(*outranked, "gets something stronger", "get something stronger"),
+        counted(*outranked, "has a higher-priority assignment", "have a higher-priority assignment"),
         counted(*overridden, "is pinned", "are pinned"),
     );
     if agents.is_empty() {

@@ -34,7 +34,7 @@ pub(crate) fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
                 let page = read(&client, &filter, limit).await?;
                 let table = || {
                     if page.items.is_empty() {
-                        return "No entry of the audit trail matches.".to_owned();
+                        return "No audit log entries match.".to_owned();
                     }
                     let head = ["at", "actor", "address", "action", "object", "before", "after"];
                     output::table(&head, page.items.iter().map(row))
@@ -53,12 +53,12 @@ pub(super) fn moment(flag: &str, text: &str, now: SystemTime) -> Result<String, 
         let then = OffsetDateTime::from(now).checked_sub(ago.try_into().unwrap_or(time::Duration::ZERO));
         let then =
             then.and_then(|then| then.replace_nanosecond(0).ok()).and_then(|then| then.format(&Rfc3339).ok());
-        return then.ok_or_else(|| Failure::usage(format!("--{flag}: {text} is too long ago")));
+        return then.ok_or_else(|| Failure::usage(format!("--{flag}: {text} is too far in the past")));
     }
     match OffsetDateTime::parse(text, &Rfc3339) {
         Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err(Failure::usage(format!("--{flag}: {text:?} is no moment"))
-            .hint("Write how long ago (30m, 2h, 7d), or a moment such as 2026-11-30T03:04:05Z.")),
+        Err(_) => Err(Failure::usage(format!("--{flag}: invalid time {text:?}"))
+            .hint("Use a duration (30m, 2h, 7d) or a timestamp such as 2026-11-30T03:04:05Z.")),
     }
 }
 
@@ -123,7 +123,9 @@ async fn print(client: &api::Client, filter: &AuditFilter, format: ExportFormat)
         match out.write_all(piece).and_then(|()| out.flush()) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Stop::Gone),
-            Err(error) => Err(Stop::Failed(Failure::new(Kind::Failed, format!("cannot print: {error}")))),
+            Err(error) => {
+                Err(Stop::Failed(Failure::new(Kind::Failed, format!("cannot write output: {error}"))))
+            }
         }
     };
     match client.export_audit(filter, format, write).await {
@@ -155,6 +157,6 @@ mod tests {
         assert_eq!(read("2h").as_deref(), Ok("1970-01-10T22:00:00Z"));
         assert_eq!(read("7d").as_deref(), Ok("1970-01-04T00:00:00Z"));
         assert_eq!(read("2026-11-30T03:04:05+01:00").as_deref(), Ok("2026-11-30T03:04:05+01:00"));
-        assert_eq!(read("yesterday"), Err("--since: \"yesterday\" is no moment".to_owned()));
+        assert_eq!(read("yesterday"), Err("--since: invalid time \"yesterday\"".to_owned()));
     }
 }

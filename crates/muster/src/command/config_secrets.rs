@@ -65,7 +65,7 @@ async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure
     }
     if agree(consent, &format!("Remove secret {name}; no configuration uses it."))? {
         client.remove_config_secret(name).await?;
-        output::line(&format!("config-secret/{name} is removed"))?;
+        output::line(&format!("config-secret/{name} removed"))?;
     }
     Ok(())
 }

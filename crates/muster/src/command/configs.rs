@@ -49,7 +49,7 @@ async fn list(args: ConfigsList, global: &Global) -> Result<(), Failure> {
     }
     let table = || {
         if all.items.is_empty() {
-            return "There is no configuration. Write one: muster configs apply -f FILE".to_owned();
+            return "No configurations yet. Create one: muster configs apply -f FILE".to_owned();
         }
         let head = ["name", "revision", "assignments", "agents", "updated", "author", "description"];
         output::table(&head, all.items.iter().map(row))
@@ -138,11 +138,11 @@ async fn check(args: ConfigsCheck, global: &Global) -> Result<(), Failure> {
     let Check { valid, problems, .. } = &checked;
     let lines = || problems.iter().map(output::problem).collect::<Vec<_>>();
     let table = || match problems.is_empty() {
-        true => "No problem was found.".to_owned(),
+        true => "No problems found.".to_owned(),
         false => lines().join("\n"),
     };
     output::value(args.output.format, &checked, table, lines)?;
-    if *valid { Ok(()) } else { Err(Failure::new(Kind::Content, "the server would not take these files")) }
+    if *valid { Ok(()) } else { Err(Failure::new(Kind::Content, "the server would reject these files")) }
 }
 
 async fn diff(args: ConfigsDiff, global: &Global) -> Result<(), Failure> {
@@ -174,7 +174,7 @@ const CONTEXT: usize = 3;
 /// A difference for people: what it means first, then the lines that changed with some around them.
 pub(super) fn difference(diff: &Diff) -> String {
     if diff.files.is_empty() {
-        return "There is no difference.".to_owned();
+        return "No differences.".to_owned();
     }
     let mut lines: Vec<String> = Vec::new();
     for change in &diff.changes {
@@ -226,7 +226,7 @@ async fn rm(args: ConfigsRm, global: &Global) -> Result<(), Failure> {
     );
     if agree(args.consent, &plan)? {
         client.delete_config(&args.name, config.tag.as_deref()).await?;
-        output::line(&format!("config/{} is removed", safe(&args.name)))?;
+        output::line(&format!("config/{} removed", safe(&args.name)))?;
     }
     Ok(())
 }

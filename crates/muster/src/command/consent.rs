@@ -18,8 +18,11 @@ pub(super) fn agree(consent: Consent, plan: &str) -> Result<bool, Failure> {
     if !consent.yes {
         if !io::stdin().is_terminal() {
             output::line(plan)?;
-            return Err(Failure::new(Kind::Usage, "there is no terminal to ask, so nothing was changed")
-                .hint("Add --yes to do it, or --dry-run to only see it."));
+            return Err(Failure::new(
+                Kind::Usage,
+                "cannot ask for confirmation without a terminal, so nothing was changed",
+            )
+            .hint("Add --yes to confirm, or --dry-run to preview."));
         }
         confirm(plan)?;
     }
@@ -43,10 +46,11 @@ pub(super) fn agree_as<T: Serialize>(
 /// Asks on the terminal; without one nothing is changed.
 pub(super) fn confirm(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
-        return Err(Failure::new(Kind::Usage, question).hint("There is no terminal to ask: add --yes."));
+        return Err(Failure::new(Kind::Usage, question)
+            .hint("Cannot ask for confirmation without a terminal: add --yes."));
     }
     let mut err = io::stderr().lock();
-    let _ = write!(err, "{question}\nGo on? [y/N] ").and_then(|()| err.flush());
+    let _ = write!(err, "{question}\nContinue? [y/N] ").and_then(|()| err.flush());
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).map_err(|error| Failure::of(&error))?;
     match answer.trim() {

@@ -46,7 +46,7 @@ fn list(args: &ContextList, contexts: &Contexts) -> Result<(), Failure> {
     let all: Vec<_> = contexts.contexts.iter().map(|(name, one)| shown(contexts, name, one)).collect();
     let table = || {
         if all.is_empty() {
-            return "There is no context. Make one: muster login URL".to_owned();
+            return "No contexts yet. Create one: muster login URL".to_owned();
         }
         let row = |one: &Shown<'_>| {
             let star = if one.current { "*" } else { "" };
@@ -62,14 +62,14 @@ fn turn_to(args: &ContextUse, mut contexts: Contexts) -> Result<(), Failure> {
     let url = contexts.named(&args.name)?.url.clone();
     contexts.current = Some(args.name.clone());
     contexts.save()?;
-    output::line(&format!("Commands talk to {} now (context {}).", safe(&url), safe(&args.name)))
+    output::line(&format!("Switched to {} (context {}).", safe(&url), safe(&args.name)))
 }
 
 fn show(args: &ContextShow, contexts: &Contexts, global: &Global) -> Result<(), Failure> {
     let name = args.name.as_deref().or(global.context.as_deref());
     let (name, context) = contexts.find(name)?.ok_or_else(|| {
-        Failure::new(Kind::NotFound, "there is no current context")
-            .hint("Choose one with muster context use NAME; muster context list shows them.")
+        Failure::new(Kind::NotFound, "no current context")
+            .hint("Choose one with muster context use NAME; see muster context list.")
     })?;
     let one = shown(contexts, name, context);
     let table = || {
@@ -78,7 +78,7 @@ fn show(args: &ContextShow, contexts: &Contexts, global: &Global) -> Result<(), 
             ("current", if one.current { "yes" } else { "no" }.to_owned()),
             ("url", safe(one.url)),
             ("login", if one.logged_in { "kept" } else { "none" }.to_owned()),
-            ("trusts", one.fingerprint.map_or_else(|| "what this system trusts".to_owned(), safe)),
+            ("trusts", one.fingerprint.map_or_else(|| "system trust store".to_owned(), safe)),
         ];
         lines.map(|(name, value)| format!("{name:<8} {value}")).join("\n")
     };
@@ -90,6 +90,6 @@ fn rm(args: &ContextRm, mut contexts: Contexts) -> Result<(), Failure> {
     contexts.contexts.remove(&args.name);
     let was_current = contexts.current.take_if(|current| *current == args.name).is_some();
     contexts.save()?;
-    let then = if was_current { " No context is the current one now: muster context use NAME." } else { "" };
-    output::line(&format!("Context {} is forgotten.{then}", safe(&args.name)))
+    let then = if was_current { " No current context; choose one with muster context use NAME." } else { "" };
+    output::line(&format!("Context {} removed.{then}", safe(&args.name)))
 }

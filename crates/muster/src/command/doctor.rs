@@ -75,13 +75,13 @@ fn server(args: &DoctorArgs, global: &Global) -> Result<Vec<Finding>, Failure> {
         Ok(client) => client,
         Err(failure) if is_named => return Err(failure),
         Err(_) => {
-            return Ok(vec![Finding::skipped("server", "no server is known here (--url, or muster login)")]);
+            return Ok(vec![Finding::skipped("server", "no server configured (use --url or muster login)")]);
         }
     };
     let base = client.base().to_owned();
     let asked = SystemTime::now();
-    let advice = "see whether the server runs there and what its log says; a certificate that is not trusted needs \
-                  --fingerprint";
+    let advice =
+        "check that the server is running, and its log; an untrusted certificate needs --fingerprint";
     match runtime()?.block_on(client.clock()) {
         Err(error) => Ok(vec![Finding::failed("server", error.to_string(), advice)]),
         Ok(theirs) => {
@@ -95,12 +95,12 @@ fn clock(ours: SystemTime, theirs: SystemTime) -> Finding {
     let check = "clock";
     let off = ours.duration_since(theirs).unwrap_or_else(|error| error.duration());
     // A header has whole seconds.
-    let finding = format!("this machine and the server are {} s apart", off.as_secs());
-    let advice = "let both set their clocks, with chrony or systemd-timesyncd";
+    let finding = format!("clock skew between this machine and the server is {} s", off.as_secs());
+    let advice = "synchronize both clocks with chrony or systemd-timesyncd";
     match off {
         off if off > FAR_OFF => Finding::failed(check, finding, advice),
         off if off > OFF => Finding::warning(check, finding, advice),
-        _ => Finding::ok(check, "this machine and the server agree on the time"),
+        _ => Finding::ok(check, "the clock is in sync with the server"),
     }
 }
 

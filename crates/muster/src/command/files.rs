@@ -37,7 +37,7 @@ impl Source {
         match (wanted, files.as_mut_slice(), before) {
             (Some(name), [file], _) => name.clone_into(&mut file.name),
             (Some(_), ..) => {
-                return Err(Failure::usage(format!("--file-name: there are {} files", files.len())));
+                return Err(Failure::usage(format!("--file-name: expected one file, got {}", files.len())));
             }
             // Agents with a single file often have no name for it.
             (None, [file], [old]) if is_loose || old.name.is_empty() => file.name.clone_from(&old.name),
@@ -104,7 +104,7 @@ pub(super) fn items(paths: &[PathBuf]) -> Result<Vec<Item>, Failure> {
     let mut items = Vec::new();
     for path in paths {
         if path.as_os_str() == "-" {
-            return Err(Failure::usage("standard input has no name: say which configuration it is")
+            return Err(Failure::usage("a configuration name is required when reading standard input")
                 .hint("muster configs apply NAME -f -"));
         }
         if !path.is_dir() {
@@ -139,7 +139,7 @@ fn entries(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 
 fn directory(path: &Path, prefix: &str, depth: usize, files: &mut Vec<NewFile>) -> Result<(), Failure> {
     if depth >= MAX_DEPTH {
-        return Err(Failure::usage(format!("{} is too deep", path.display())));
+        return Err(Failure::usage(format!("{} is nested too deeply", path.display())));
     }
     for path in entries(path)? {
         let name = format!("{prefix}{}", base_name(&path)?);
@@ -176,7 +176,7 @@ fn text(source: impl Read, what: &str) -> Result<String, Failure> {
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
     read.map_err(|error| unreadable(what, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(Failure::new(Kind::Content, format!("{what} has more than 1 MiB")));
+        return Err(Failure::new(Kind::Content, format!("{what} exceeds 1 MiB")));
     }
     // Windows PowerShell redirects output as UTF-16 with a byte order mark.
     let text = match bytes.as_chunks::<2>() {
@@ -289,7 +289,7 @@ mod tests {
         let said = |path: &Path| read_all(&[path.to_owned()]).err().unwrap().to_string();
         assert!(said(&path).contains("a.yaml is not valid UTF-8"));
         std::fs::write(&path, vec![b'a'; (1 << 20) + 1]).unwrap();
-        assert!(said(&path).contains("more than 1 MiB"));
+        assert!(said(&path).contains("exceeds 1 MiB"));
         assert!(items(&[PathBuf::from("-")]).is_err());
     }
 }

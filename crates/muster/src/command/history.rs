@@ -56,7 +56,7 @@ fn show(message: &AgentMessage, format: Format) -> Result<(), Failure> {
     let table = || {
         let head = format!("{} {}, {} bytes", message.at, message.direction, message.size);
         let body = message.body.as_ref().and_then(|body| serde_json::to_string_pretty(body).ok());
-        let body = body.unwrap_or_else(|| "too long to be kept".to_owned());
+        let body = body.unwrap_or_else(|| "too large to store".to_owned());
         format!("{head}\n{}", body.lines().map(safe).collect::<Vec<_>>().join("\n"))
     };
     output::value(format, message, table, || vec![message.at.clone()])

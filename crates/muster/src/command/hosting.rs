@@ -43,10 +43,7 @@ fn parts<'t>(text: &'t str, what: &str) -> Result<(&'t str, &'t str), Failure> {
         Some((project, name)) if !project.is_empty() && !name.is_empty() && !name.contains('/') => {
             Ok((project, name))
         }
-        _ => Err(Failure::usage(format!(
-            "{text:?} names no {what}, write it as PROJECT/{}",
-            what.to_uppercase()
-        ))),
+        _ => Err(Failure::usage(format!("invalid {what} {text:?}; use PROJECT/{}", what.to_uppercase()))),
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) fn change(words: &[String]) -> Result<LabelChange, Failure> {
             (Some((key, value)), _) => drop(change.set.insert(key.to_owned(), value.to_owned())),
             (None, Some(key)) => change.remove.push(key.to_owned()),
             (None, None) => {
-                let text = format!("{word:?} is no change of a label, write KEY=VALUE or KEY-");
+                let text = format!("invalid label change {word:?}; use KEY=VALUE or KEY-");
                 return Err(Failure::usage(text));
             }
         }
@@ -88,7 +88,7 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
     if total == 0 {
         let text = format!("no agent matches {}: nothing was changed", selector_text(&selector));
         return Err(
-            Failure::new(Kind::NotFound, text).hint("muster agents list -l SELECTOR shows who matches.")
+            Failure::new(Kind::NotFound, text).hint("Test the selector with muster agents list -l SELECTOR.")
         );
     }
     let plan = format!(
@@ -100,11 +100,11 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
         return Ok(());
     }
     let outcome = client.change_labels(&change).await?;
-    let table = || format!("{} of {} agents have other labels now", outcome.changed, outcome.matched);
+    let table = || format!("labels updated on {} of {} agents", outcome.changed, outcome.matched);
     output::value(args.output.format, &outcome, table, Vec::new)?;
     match outcome.full {
         0 => Ok(()),
-        full => Err(Failure::new(Kind::Partly, format!("{full} agents would have had more than 64 labels"))),
+        full => Err(Failure::new(Kind::Partly, format!("{full} agents would exceed the limit of 64 labels"))),
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Fail
     }
     let outcome = client.change_labels(&change).await?;
     if outcome.full > 0 {
-        return Err(Failure::new(Kind::Conflict, "an agent has at most 64 labels: nothing was changed"));
+        return Err(Failure::new(Kind::Conflict, "an agent can have at most 64 labels: nothing was changed"));
     }
     let word = if outcome.changed > 0 { "labelled" } else { "unchanged" };
     output::line(&format!("agent/{uid} {word}"))
@@ -141,7 +141,7 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
         output::warning(text);
     }
     let plan = format!(
-        "Pin agent {uid} to {} revision {revision}; it has {} now.",
+        "Pin agent {uid} to {} revision {revision}; it currently has {}.",
         safe(&args.config),
         given(&agent.config)
     );
@@ -161,7 +161,10 @@ pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Fail
     if !agent.config.pinned {
         return Err(Failure::new(Kind::NotFound, format!("agent {uid} is not pinned")));
     }
-    let plan = format!("Let agent {uid} follow its assignments again; it has {} now.", given(&agent.config));
+    let plan = format!(
+        "Unpin agent {uid} so that it follows its assignments; it currently has {}.",
+        given(&agent.config)
+    );
     if !agree(args.consent, &plan)? {
         return Ok(());
     }
@@ -173,17 +176,17 @@ pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Fail
 fn given(config: &AgentConfig) -> String {
     match (&config.config, config.revision) {
         (Some(name), Some(revision)) => format!("{} revision {revision} ({})", safe(name), config.state),
-        _ => "no configuration of this server".to_owned(),
+        _ => "no configuration from this server".to_owned(),
     }
 }
 
 /// What to warn of when a revision would not reach an agent now.
 fn unreached(agent: &AgentSummary) -> Option<&'static str> {
     if !agent.capabilities.iter().any(|name| name == "AcceptsRemoteConfig") {
-        return Some("this agent takes no configurations: nothing will reach it");
+        return Some("this agent does not accept remote configuration and will not receive it");
     }
     (agent.state == "disconnected")
-        .then_some("this agent is not connected now: it gets the revision when it comes back")
+        .then_some("this agent is not connected; it gets the revision on reconnect")
 }
 
 #[cfg(test)]

@@ -33,11 +33,11 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     contexts.save()?;
     let told = match (is_current, before.filter(|before| *before != name)) {
         (true, Some(before)) => {
-            format!("Context {name} is the current one now; muster context use {before} goes back.")
+            format!("Switched to context {name}; switch back with muster context use {before}.")
         }
-        (true, None) => format!("Context {name} is the current one."),
+        (true, None) => format!("Current context: {name}."),
         (false, _) => {
-            format!("Context {name} is there and not the current one: use it with --context {name}.")
+            format!("Context {name} saved but not selected; use it with --context {name}.")
         }
     };
     output::line(&format!(
@@ -50,11 +50,10 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
 fn refused(error: ClientError) -> Failure {
     match &error {
         ClientError::Problem(problem) if problem.status == 401 => {
-            Failure::new(Kind::Refused, error.to_string())
-                .hint(
-                    "At the server's machine, muster admin reset-login --data-dir DIRECTORY makes a new password, with the \
-                     data directory of the server.",
-                )
+            Failure::new(Kind::Refused, error.to_string()).hint(
+                "To reset the password, run on the server's machine, with its data directory: muster \
+                     admin reset-login --data-dir DIR",
+            )
         }
         _ => error.into(),
     }
@@ -114,7 +113,7 @@ async fn presented(url: &str) -> Result<[u8; 32], Failure> {
     };
     let keys = presented_keys(host, port).await;
     let keys = keys.map_err(|error| Failure::new(Kind::Failed, format!("cannot reach {url}: {error}")))?;
-    keys.last().copied().ok_or_else(|| Failure::new(Kind::Failed, format!("{url} shows no certificate")))
+    keys.last().copied().ok_or_else(|| Failure::new(Kind::Failed, format!("{url} presented no certificate")))
 }
 
 /// Shows a key and asks whether it is the right one.
@@ -123,15 +122,15 @@ fn ask_about(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::new(
             Kind::Refused,
-            format!("the certificate authority of {url} is not known here"),
+            format!("the certificate authority of {url} is not trusted"),
         )
         .hint(format!(
             "If the server printed this fingerprint, run again with --fingerprint {fingerprint}"
         )));
     }
     prompt(&format!(
-        "The certificate authority of {url} is not known here. Its fingerprint is\n  {fingerprint}\n\
-         Is it the one that the server printed at its start? [y/N] "
+        "The certificate authority of {url} is not trusted. Its fingerprint is\n  {fingerprint}\nDoes it \
+         match the one the server printed at startup? [y/N] "
     ))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(|error| Failure::of(&error))?;
@@ -142,17 +141,17 @@ fn ask_about(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
 }
 
 pub(super) fn password(from_stdin: bool, user: &str) -> Result<String, Failure> {
-    let failed = |error: io::Error| Failure::new(Kind::Usage, format!("no password: {error}"));
+    let failed = |error: io::Error| Failure::new(Kind::Usage, format!("cannot read the password: {error}"));
     if from_stdin {
         let mut text = String::new();
         io::stdin().take(4096).read_to_string(&mut text).map_err(failed)?;
         return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
     }
     if !io::stdin().is_terminal() {
-        return Err(Failure::new(Kind::Usage, "there is no terminal to ask for the password")
-            .hint("Give it with --password-stdin."));
+        return Err(Failure::new(Kind::Usage, "cannot prompt for the password without a terminal")
+            .hint("Pass it with --password-stdin."));
     }
-    rpassword::prompt_password(format!("Password of {user}: ")).map_err(failed)
+    rpassword::prompt_password(format!("Password for {user}: ")).map_err(failed)
 }
 
 fn prompt(text: &str) -> Result<(), Failure> {
@@ -197,8 +196,8 @@ pub(crate) fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> 
             ("user", safe(me.user)),
             ("role", safe(me.role)),
             ("server", safe(me.url)),
-            ("context", me.context.map_or_else(|| "none, a token was given".to_owned(), safe)),
-            ("until", me.expires_at.map_or_else(|| "no end".to_owned(), safe)),
+            ("context", me.context.map_or_else(|| "none (using a token)".to_owned(), safe)),
+            ("until", me.expires_at.map_or_else(|| "never expires".to_owned(), safe)),
         ];
         lines.map(|(name, value)| format!("{name:<9}{value}")).join("\n")
     };

@@ -10,7 +10,7 @@ use crate::output::{self, safe};
 /// The selector of a command that changes something; empty: every agent, which somebody said with `--all`.
 pub(super) fn selector(reach: &Reach) -> Result<String, Failure> {
     let text = chosen(reach.selector.as_deref(), reach.all)?;
-    text.ok_or_else(|| Failure::usage("say which agents: --selector, or --all for every agent"))
+    text.ok_or_else(|| Failure::usage("specify agents with --selector, or --all for every agent"))
 }
 
 /// The same where it may be left out. The API takes an empty selector for every agent; here that has to be said, for a
@@ -23,8 +23,8 @@ pub(super) fn chosen(selector: Option<&str>, all: bool) -> Result<Option<String>
             let parsed = Selector::parse(text);
             let parsed = parsed.map_err(|error| Failure::usage(format!("--selector: {error}")))?;
             if parsed == Selector::everything() {
-                return Err(Failure::usage("--selector: it is empty, and would mean every agent")
-                    .hint("If every agent is meant, say so with --all."));
+                return Err(Failure::usage("--selector: an empty selector would match every agent")
+                    .hint("To select every agent, use --all."));
             }
             warn_of_pattern(text);
             Ok(Some(parsed.to_string()))
@@ -53,14 +53,14 @@ pub(super) fn nobody(preview: &Preview) -> Option<String> {
     let Preview { matched, gets, offline, incapable, outranked, overridden, .. } = *preview;
     let others = incapable + outranked + overridden;
     match (matched, gets, offline) {
-        (0, ..) => Some("the selector matches no agent now; agents that match later get it".to_owned()),
-        (_, 0, 0) if others >= matched => Some(format!(
-            "this reaches no agent now: of the {matched} that match, {incapable} cannot be configured, {outranked} get \
-             something stronger and {overridden} are pinned"
-        )),
-        (_, 0, 1..) => {
-            Some(format!("this reaches no agent now: {offline} are offline, and get it when they come back"))
+        (0, ..) => {
+            Some("the selector currently matches no agents; agents that match later get it".to_owned())
         }
+        (_, 0, 0) if others >= matched => Some(format!(
+            "no agents get this now: of {matched} matching, {incapable} cannot be configured, {outranked} \
+             have a higher-priority assignment and {overridden} are pinned"
+        )),
+        (_, 0, 1..) => Some(format!("no agents get this now: {offline} are offline and get it on reconnect")),
         _ => None,
     }
 }
@@ -85,9 +85,9 @@ mod tests {
     fn a_change_that_reaches_nobody_is_warned_of() {
         let none = Preview::default();
         let one = Preview { matched: 1, ..none.clone() };
-        assert!(nobody(&none).unwrap().contains("matches no agent now"));
+        assert!(nobody(&none).unwrap().contains("currently matches no agents"));
         assert!(nobody(&Preview { incapable: 1, ..one.clone() }).unwrap().contains("cannot be configured"));
-        assert!(nobody(&Preview { offline: 1, ..one.clone() }).unwrap().contains("when they come back"));
+        assert!(nobody(&Preview { offline: 1, ..one.clone() }).unwrap().contains("on reconnect"));
         assert_eq!(nobody(&Preview { gets: 1, ..one.clone() }), None);
         assert_eq!(nobody(&one), None, "it has it already");
     }

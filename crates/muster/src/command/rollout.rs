@@ -25,7 +25,7 @@ pub(super) fn limit(waiting: &Waiting) -> Result<Option<Duration>, Failure> {
 /// The duration that a flag gives.
 pub(super) fn duration(flag: &str, text: &str) -> Result<Duration, Failure> {
     control_plane::config::parse_duration(text).ok_or_else(|| {
-        Failure::usage(format!("--{flag}: {text:?} is no duration, write it as 90s, 15m, 12h or 30d"))
+        Failure::usage(format!("--{flag}: invalid duration {text:?}; use one like 90s, 15m, 12h or 30d"))
     })
 }
 
@@ -110,8 +110,8 @@ async fn until_over(
             return Ok((one, end));
         }
         if Instant::now() >= until {
-            let text = format!("the rollout is not over: {}", progress(&one));
-            let failure = Failure::new(Kind::TimedOut, text).hint("It goes on without this command.");
+            let text = format!("the rollout has not finished: {}", progress(&one));
+            let failure = Failure::new(Kind::TimedOut, text).hint("It continues in the background.");
             return Ok((one, Err(failure)));
         }
         tokio::time::sleep(LOOK).await;
@@ -155,12 +155,12 @@ pub(super) async fn until_gone(client: &Client, id: &str, limit: Duration) -> Re
             Err(error) => return Err(error.into()),
             Ok(answer) => {
                 let left = answer.value.progress.matched;
-                shown.show(&format!("assignment/{id} {}: {left} agents are left", answer.value.state));
+                shown.show(&format!("assignment/{id} {}: {left} agents remaining", answer.value.state));
             }
         }
         if Instant::now() >= until {
-            return Err(Failure::new(Kind::TimedOut, "not all agents have answered")
-                .hint("It goes on without this command."));
+            return Err(Failure::new(Kind::TimedOut, "not all agents have responded")
+                .hint("It continues in the background."));
         }
         tokio::time::sleep(LOOK).await;
     }

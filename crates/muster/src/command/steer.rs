@@ -28,7 +28,7 @@ fn only_when(one: &Assignment, states: &[&str], rule: &str) -> Result<(), Failur
 pub(super) async fn pause(args: AssignmentsPause, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let one = find(&client, &args.id).await?.value;
-    only_when(&one, &["rolling"], "only a rollout that is under way can be paused")?;
+    only_when(&one, &["rolling"], "only a rollout in progress can be paused")?;
     let one = client.pause_assignment(&one.id, args.reason).await?;
     let what = format!("is {}", one.state);
     finish(&client, args.output.format, &what, one, None).await
@@ -38,13 +38,13 @@ pub(super) async fn resume(args: AssignmentsResume, global: &Global) -> Result<(
     let client = client(&args.connection, global)?;
     let limit = rollout::limit(&args.waiting)?;
     let one = find(&client, &args.id).await?.value;
-    only_when(&one, &["paused"], "only a rollout that is paused can be resumed")?;
+    only_when(&one, &["paused"], "only a paused rollout can be resumed")?;
     let why = one
         .pause
         .as_ref()
-        .map_or_else(String::new, |pause| format!(" It stopped: {}.", rollout::pause_text(pause)));
+        .map_or_else(String::new, |pause| format!(" Pause reason: {}.", rollout::pause_text(pause)));
     let question = format!(
-        "Go on with {} revision {} for {} waiting agents.{why}",
+        "Resume {} revision {} for {} waiting agents.{why}",
         safe(&one.config),
         one.revision,
         one.progress.waiting
@@ -83,13 +83,11 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     let one = &answer.value;
     if args.clear {
         let states = ["rolling", "paused", "done", "aborted"];
-        only_when(one, &states, "without --clear the waiting for its agents ends")?;
+        only_when(one, &states, "omit --clear to remove it without waiting for its agents")?;
     }
     let then = match args.clear {
         true => "are offered the empty configuration, which stops supervised Collectors",
-        false => {
-            "get what the next assignment that matches them says, and without one run on with what they have"
-        }
+        false => "fall back to the next matching assignment, or keep their configuration if there is none",
     };
     let mut question = format!(
         "Remove assignment {} ({}, {}): its {} agents {then}.",
@@ -110,7 +108,7 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         (true, None) => return output::line(&format!("assignment/{} is clearing its agents", one.id)),
         (false, _) => {}
     }
-    output::line(&format!("assignment/{} is removed", one.id))
+    output::line(&format!("assignment/{} removed", one.id))
 }
 
 /// The first agents of an assignment, a line for each, and how many more there are.

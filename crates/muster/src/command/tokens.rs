@@ -64,12 +64,11 @@ async fn revoke(args: TokensRevoke, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let tokens = client.tokens().await?;
     let token = tokens.items.iter().find(|token| token.id == args.id);
-    let token =
-        token.ok_or_else(|| Failure::new(Kind::NotFound, format!("there is no token {}", args.id)))?;
+    let token = token.ok_or_else(|| Failure::new(Kind::NotFound, format!("token {} not found", args.id)))?;
     if !args.yes {
         let question = format!(
-            "Revoke token {} ({}): {} agents are bound to it; those that are connected are disconnected at once and \
-             cannot come back with it.",
+            "Revoke token {} ({}): {} agents are bound to it; connected agents are disconnected \
+             immediately and cannot reconnect with it.",
             token.id,
             safe(&token.label),
             token.agents
@@ -77,5 +76,5 @@ async fn revoke(args: TokensRevoke, global: &Global) -> Result<(), Failure> {
         confirm(&question)?;
     }
     client.revoke_token(&args.id).await?;
-    output::line(&format!("Token {} is revoked.", args.id))
+    output::line(&format!("Token {} revoked.", args.id))
 }

@@ -43,7 +43,7 @@ async fn create(args: UsersCreate, global: &Global) -> Result<(), Failure> {
     let password = password.and_then(|mut lines| lines.pop());
     let new = NewAccount { name: args.name, role: args.role.as_str().to_owned(), password };
     let made = client(&args.connection, global)?.create_user(&new).await?;
-    output::value(args.output.format, &made, || told(&made, "was made"), || vec![made.name.clone()])
+    output::value(args.output.format, &made, || told(&made, "created"), || vec![made.name.clone()])
 }
 
 async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
@@ -58,12 +58,7 @@ async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
         password,
     };
     let changed = client(&args.connection, global)?.change_user(&args.name, &change).await?;
-    output::value(
-        args.output.format,
-        &changed,
-        || told(&changed, "was changed"),
-        || vec![changed.name.clone()],
-    )
+    output::value(args.output.format, &changed, || told(&changed, "updated"), || vec![changed.name.clone()])
 }
 
 /// A user in words, with a password that was made for it.
@@ -83,7 +78,7 @@ async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
         confirm(&format!("Remove user {name}: sessions end, API tokens are revoked."))?;
     }
     client.delete_user(&args.name).await?;
-    output::line(&format!("User {name} is removed."))
+    output::line(&format!("User {name} removed."))
 }
 
 /// `muster passwd`.
@@ -96,20 +91,20 @@ pub(crate) fn passwd(args: &PasswdArgs, global: &Global) -> Result<(), Failure> 
         asked()?
     };
     runtime()?.block_on(client.change_password(&change))?;
-    output::line("Your password is changed; your other sessions have ended.")
+    output::line("Password changed; your other sessions were logged out.")
 }
 
 fn asked() -> Result<PasswordChange, Failure> {
     if !io::stdin().is_terminal() {
-        return Err(Failure::new(Kind::Usage, "there is no terminal to ask for the passwords")
-            .hint("Give the current and the new one with --password-stdin, a line each."));
+        return Err(Failure::new(Kind::Usage, "cannot prompt for passwords without a terminal")
+            .hint("Pass the current and new passwords with --password-stdin, one per line."));
     }
     let ask = |what: &str| {
         rpassword::prompt_password(what).map_err(|error| Failure::new(Kind::Usage, error.to_string()))
     };
     let (current, new) = (ask("Current password: ")?, ask("New password: ")?);
-    if ask("New password again: ")? != new {
-        return Err(Failure::new(Kind::Usage, "the new passwords differ; nothing was changed"));
+    if ask("Confirm new password: ")? != new {
+        return Err(Failure::new(Kind::Usage, "the new passwords do not match; nothing was changed"));
     }
     Ok(PasswordChange { current, new })
 }
@@ -118,7 +113,7 @@ fn asked() -> Result<PasswordChange, Failure> {
 fn lines(count: usize) -> Result<Vec<String>, Failure> {
     let mut text = String::new();
     let read = io::stdin().read_to_string(&mut text);
-    read.map_err(|error| Failure::new(Kind::Usage, format!("no password: {error}")))?;
+    read.map_err(|error| Failure::new(Kind::Usage, format!("cannot read the password: {error}")))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     if lines.len() != count || lines.iter().any(String::is_empty) {
         let what = if count == 1 { "one line" } else { "two lines, the current and the new password," };

@@ -23,7 +23,7 @@ async fn list(args: ViewsList, global: &Global) -> Result<(), Failure> {
     let views = client(&args.connection, global)?.views().await?;
     let table = || {
         if views.items.is_empty() {
-            return "There is no view. Save one: muster views create NAME -l SELECTOR".to_owned();
+            return "No views yet. Save one: muster views create NAME -l SELECTOR".to_owned();
         }
         let head = ["id", "name", "query", "created by", "created"];
         output::table(&head, views.items.iter().map(row))
@@ -80,8 +80,7 @@ async fn rm(args: ViewsRm, global: &Global) -> Result<(), Failure> {
     let views = client.views().await?.items;
     let by_name = views.iter().find(|view| view.name == args.view);
     let view = by_name.or_else(|| views.iter().find(|view| view.id == args.view));
-    let view =
-        view.ok_or_else(|| Failure::new(Kind::NotFound, format!("there is no view {:?}", args.view)))?;
+    let view = view.ok_or_else(|| Failure::new(Kind::NotFound, format!("view {:?} not found", args.view)))?;
     client.delete_view(&view.id).await?;
-    output::line(&format!("view/{} is removed", safe(&view.name)))
+    output::line(&format!("view/{} removed", safe(&view.name)))
 }

@@ -99,14 +99,14 @@ fn take(client: &Client, event: Event) {
     match event {
         Event::RemoteConfig(RemoteConfig { hash, config }) => apply(client, hash, config),
         Event::Disconnected { reason, .. } => tracing::debug!("the demo agent is not connected: {reason}"),
-        other => tracing::debug!(event = ?other, "the demo agent heard something"),
+        other => tracing::debug!(event = ?other, "demo agent event"),
     }
 }
 
 /// Runs on a configuration that it understands, else keeps the one that it has. The empty one sends it back to its own.
 fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
     let problem = offered.config_map.iter().find_map(|(name, file)| {
-        let text = std::str::from_utf8(&file.body).map_err(|_| "it is no UTF-8 text".to_owned());
+        let text = std::str::from_utf8(&file.body).map_err(|_| "invalid UTF-8".to_owned());
         text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(|why| {
             match &name[..] {
                 "" => why,
@@ -138,7 +138,7 @@ fn check(format: Format, text: &str) -> Result<(), String> {
             let kind = id.split('/').next().unwrap_or_default();
             if !known.contains(&kind) {
                 let known = known.join(", ");
-                return Err(format!("{area}: there is no type {kind:?} for {id:?}, this agent has {known}"));
+                return Err(format!("{area}: unknown type {kind:?} for {id:?}; this agent supports {known}"));
             }
         }
     }
@@ -173,6 +173,6 @@ mod tests {
         assert_eq!(yaml(""), Ok(()));
         assert!(yaml("a: [1").is_err());
         let unknown = yaml("exporters:\n  kafka/a: {}\n").unwrap_err();
-        assert!(unknown.starts_with("exporters: there is no type \"kafka\" for \"kafka/a\""), "{unknown}");
+        assert!(unknown.starts_with("exporters: unknown type \"kafka\" for \"kafka/a\""), "{unknown}");
     }
 }

@@ -14,14 +14,17 @@ pub(super) fn health(started: u64) -> ComponentHealth {
     let parts: BTreeMap<String, ComponentHealth> = [
         ("input/load".to_owned(), part(started, load())),
         ("input/memory".to_owned(), part(started, memory())),
-        ("output/demo".to_owned(), part(started, Ok("keeps everything to itself".to_owned()))),
+        ("output/demo".to_owned(), part(started, Ok("exports nothing".to_owned()))),
     ]
     .into_iter()
     .collect();
     let sick: Vec<&str> =
         parts.iter().filter(|(_, part)| !part.healthy).map(|(name, _)| name.as_str()).collect();
-    let status =
-        if sick.is_empty() { "all parts run".to_owned() } else { format!("{} does not", sick.join(", ")) };
+    let status = if sick.is_empty() {
+        "all components running".to_owned()
+    } else {
+        format!("unhealthy: {}", sick.join(", "))
+    };
     ComponentHealth {
         component_health_map: parts.clone(),
         ..part(started, if sick.is_empty() { Ok(status) } else { Err(status) })

@@ -43,7 +43,7 @@ impl Door {
             let acceptor = self.acceptor.clone();
             tokio::spawn(async move {
                 if let Err(error) = pass(acceptor, stream, server).await {
-                    tracing::debug!("a connection of the host ended: {error}");
+                    tracing::debug!("host connection closed: {error}");
                 }
             });
         }

@@ -19,11 +19,11 @@ use crate::output;
 pub(super) fn options(data_dir: &Path) -> Result<Options, String> {
     let usual = Options::default();
     if Identity::read_joined(&usual.identity).is_ok() {
-        return Err("this machine is a host already, of another control plane".to_owned());
+        return Err("this machine is already a host of another control plane".to_owned());
     }
     let docker = socket_of(None).map_err(|failure| failure.to_string())?;
     if let Err(error) = UnixStream::connect(&docker) {
-        return Err(format!("no container engine answers at {} ({error})", docker.display()));
+        return Err(format!("cannot reach a container engine at {} ({error})", docker.display()));
     }
     if !nix::unistd::geteuid().is_root() {
         return Err("networks and firewall need root".to_owned());
@@ -57,7 +57,7 @@ pub(super) async fn run(
     let (address, authority) = (door.address, TrustAnchor::Ca { pem: door.authority_pem.clone() });
     let passing = tokio::spawn(door.serve(server));
     if Identity::read_joined(&options.identity).is_err() {
-        let client = client.ok_or_else(|| anyhow::anyhow!("the command line is not logged in here"))?;
+        let client = client.ok_or_else(|| anyhow::anyhow!("the CLI is not logged in"))?;
         let for_host = left_before(&client, &options).await?;
         let made = client.create_join_token(&NewJoinToken { for_host, ..NewJoinToken::default() }).await?;
         let wish = JoinOptions {
@@ -98,8 +98,9 @@ async fn left_before(client: &Client, options: &Options) -> anyhow::Result<Optio
 fn farewell(options: &Options) -> String {
     let Options { identity, data_dir, run_dir, .. } = options;
     format!(
-        "What was deployed on this machine goes on. At the next muster dev it is there again: muster projects rm NAME ends it.\n\
-         Or at once, all but volumes:  muster agent leave --remove-containers --identity {} --data-dir {} --run-dir {}",
+        "Deployed containers keep running and reappear in the next muster dev; remove them with muster \
+         projects rm NAME.\nOr remove everything except volumes now:  muster agent leave \
+         --remove-containers --identity {} --data-dir {} --run-dir {}",
         identity.display(),
         data_dir.display(),
         run_dir.display()

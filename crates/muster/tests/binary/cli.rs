@@ -109,9 +109,9 @@ fn tokens_are_made_listed_and_revoked() {
     assert_eq!(json["items"][0]["label"], "edge");
     assert!(!json.to_string().contains("mst_"));
     assert!(bad(&place, &["tokens", "revoke", &id], 2).contains("Revoke token"));
-    assert!(good(&place, &["tokens", "revoke", &id, "--yes"]).contains("is revoked"));
+    assert!(good(&place, &["tokens", "revoke", &id, "--yes"]).contains(" revoked."));
     assert!(good(&place, &["tokens", "list"]).contains("revoked"));
-    assert!(bad(&place, &["tokens", "revoke", "999", "--yes"], 3).contains("there is no token 999"));
+    assert!(bad(&place, &["tokens", "revoke", "999", "--yes"], 3).contains("token 999 not found"));
     assert!(
         bad(&place, &["tokens", "create", "x", "--expires", "soon"], 2).starts_with("muster: --expires: ")
     );
@@ -123,7 +123,7 @@ fn tokens_are_made_listed_and_revoked() {
 fn logins_are_kept_in_a_file_of_mode_0600_and_the_environment_goes_before_it() {
     let place = Place::new();
     let server = place.server(&["--insecure-http"]);
-    assert!(bad(&place, &["agents", "list"], 4).contains("no server is known"));
+    assert!(bad(&place, &["agents", "list"], 4).contains("not logged in to any server"));
     assert!(place.log_in(&server, &[]).status.success());
     let file = place.path(".config/muster/contexts.json");
     assert_eq!(std::fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
@@ -189,17 +189,17 @@ fn a_login_at_the_wrong_scheme_or_port_says_so_before_anybody_is_asked_to_trust_
     let place = Place::new();
     let server = place.server(&[]);
     let plain = bad(&place, &["login", &format!("http://{}", server.console()), "--password-stdin"], 1);
-    assert!(plain.contains("This port speaks HTTPS: write https:// instead of http://"), "{plain}");
+    assert!(plain.contains("This port serves HTTPS: use https:// instead of http://"), "{plain}");
     let opamp = bad(&place, &["login", &format!("https://{}", server.opamp()), "--password-stdin"], 1);
-    assert!(opamp.contains("there is nothing here; OpAMP is at /v1/opamp"), "{opamp}");
-    assert!(opamp.contains("URL is that of the console") && !opamp.contains("fingerprint"), "{opamp}");
+    assert!(opamp.contains("not found; the OpAMP endpoint is /v1/opamp"), "{opamp}");
+    assert!(opamp.contains("Use the console URL") && !opamp.contains("fingerprint"), "{opamp}");
     let both = bad(&place, &["login", &format!("http://{}", server.opamp()), "--password-stdin"], 1);
-    assert!(both.contains("the URL begins with https://"), "{both}");
+    assert!(both.contains("use https://"), "{both}");
     server.stop();
 
     let place = Place::new();
     let server = place.server(&["--insecure-http"]);
     let secure = bad(&place, &["login", &format!("https://{}", server.console()), "--password-stdin"], 1);
-    assert!(secure.contains("the URL begins with http://"), "{secure}");
+    assert!(secure.contains("use http://"), "{secure}");
     server.stop();
 }

@@ -69,7 +69,7 @@ fn a_configuration_is_written_assigned_rolled_out_and_taken_back() {
     let plan = good(&place, &[&["assignments", "preview"], &target[..]].concat());
     assert!(plan.contains("1 agent matches") && plan.contains(&uid), "{plan}");
     let create = [&["assignments", "create"], &target[..]].concat();
-    assert!(bad(&place, &create, 2).contains("no terminal to ask"));
+    assert!(bad(&place, &create, 2).contains("confirmation without a terminal"));
     assert!(good(&place, &[&create[..], &["--dry-run"]].concat()).contains("Nothing was changed"));
     assert_eq!(json(&place, &["assignments", "list"])["total"], 0);
     let id = good(&place, &[&create[..], &["--yes", "--wait", "-o", "name"]].concat()).trim().to_owned();
@@ -79,7 +79,10 @@ fn a_configuration_is_written_assigned_rolled_out_and_taken_back() {
 
     write(&place, "otel.yaml", &FIRST.replace("grpc: null", "http: null"));
     let changed = good(&place, &["configs", "apply", "-f", "otel.yaml", "-m", "http"]);
-    assert!(changed.starts_with("config/otel changed: revision 2; 1 assignment goes on"), "{changed}");
+    assert!(
+        changed.starts_with("config/otel changed: revision 2; 1 assignment keeps its current revision"),
+        "{changed}"
+    );
     let diff = good(&place, &["configs", "diff", "otel"]);
     assert!(diff.contains("receiver otlp changed: protocols.grpc removed; protocols.http added"), "{diff}");
     let dry = good(&place, &["assignments", "set-revision", &id, "2", "--dry-run"]);
@@ -115,9 +118,9 @@ fn files_directories_and_standard_input_are_applied_item_by_item() {
     assert_eq!(text(&piped.stdout), "config/piped created: revision 1\n");
     write(&place, "bad.yaml", "a: 1\na: 2\n");
     let wrong = bad(&place, &["configs", "apply", "-f", "bad.yaml"], 1);
-    assert!(wrong.contains("bad.yaml:2:1: error: the key \"a\" occurs twice"), "{wrong}");
+    assert!(wrong.contains("bad.yaml:2:1: error: duplicate key \"a\""), "{wrong}");
     let (code, out, _) = run(&place, &["configs", "check", "-f", "bad.yaml"]);
-    assert_eq!((code, out.as_str()), (1, "bad.yaml:2:1: error: the key \"a\" occurs twice\n"));
+    assert_eq!((code, out.as_str()), (1, "bad.yaml:2:1: error: duplicate key \"a\"\n"));
     assert_eq!(json(&place, &["configs", "list"])["total"], 4);
     let imported = run(&place, &["configs", "import", "seen", "--from-agent", &uid]);
     assert!(imported.0 == 0 || imported.2.contains("secret") || imported.2.contains("mask"), "{imported:?}");
@@ -135,7 +138,7 @@ fn labels_pins_and_views_are_made_and_taken_back() {
     assert!(good(&place, &["labels", "list"]).contains("team=a"));
     assert_eq!(good(&place, &["agents", "list", "-l", "team=a", "-o", "name"]).trim(), uid);
     let changed = good(&place, &["labels", "apply", "team-", "ring=0", "-l", "team=a", "--yes"]);
-    assert_eq!(changed, "1 of 1 agents have other labels now\n");
+    assert_eq!(changed, "labels updated on 1 of 1 agents\n");
     assert_eq!(json(&place, &["agents", "show", &uid])["labels"], serde_json::json!({ "ring": "0" }));
     assert!(bad(&place, &["labels", "apply", "team", "--all", "--yes"], 2).contains("KEY=VALUE"));
 
@@ -150,6 +153,6 @@ fn labels_pins_and_views_are_made_and_taken_back() {
     good(&place, &["views", "create", "mine", "-l", "ring=0"]);
     assert!(good(&place, &["views", "list"]).contains("--selector \"ring=0\""));
     good(&place, &["views", "rm", "mine"]);
-    assert!(bad(&place, &["views", "rm", "mine"], 3).contains("no view"));
+    assert!(bad(&place, &["views", "rm", "mine"], 3).contains("view \"mine\" not found"));
     server.stop();
 }

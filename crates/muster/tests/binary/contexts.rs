@@ -24,11 +24,11 @@ fn contexts_are_listed_chosen_shown_and_forgotten_and_never_show_a_token() {
     let server = place.server(&["--insecure-http"]);
     assert!(run(&place, &["context", "list"], 0).contains("muster login"));
     run(&place, &["context", "show"], 3);
-    assert!(log_in(&place, &server, &["--context", "one"]).contains("Context one is the current one."));
+    assert!(log_in(&place, &server, &["--context", "one"]).contains("Current context: one."));
     let told = log_in(&place, &server, &["--context", "two"]);
-    assert!(told.contains("Context two is the current one now; muster context use one goes back."), "{told}");
+    assert!(told.contains("Switched to context two; switch back with muster context use one."), "{told}");
     let told = log_in(&place, &server, &["--context", "three", "--keep-current"]);
-    assert!(told.contains("not the current one: use it with --context three"), "{told}");
+    assert!(told.contains("saved but not selected; use it with --context three"), "{told}");
 
     let list: Json = serde_json::from_str(&run(&place, &["contexts", "list", "-o", "json"], 0)).unwrap();
     let current: Vec<_> = list.as_array().unwrap().iter().filter(|one| one["current"] == true).collect();
@@ -39,13 +39,13 @@ fn contexts_are_listed_chosen_shown_and_forgotten_and_never_show_a_token() {
     assert!(!list.to_string().contains("mss_"), "{list}");
     assert!(run(&place, &["context", "use", "one"], 0).contains(&server.ready.console));
     assert!(run(&place, &["context", "show"], 0).contains("one"));
-    assert!(run(&place, &["context", "use", "nope"], 3).contains("There are: one, three, two"));
+    assert!(run(&place, &["context", "use", "nope"], 3).contains("Available: one, three, two"));
 
     // The flag can stand before the command and after it.
     run(&place, &["--context", "three", "agents", "list"], 0);
     run(&place, &["agents", "list", "--context", "three"], 0);
     run(&place, &["agents", "list", "--context", "nope"], 3);
-    assert!(run(&place, &["context", "rm", "one"], 0).contains("No context is the current one now"));
+    assert!(run(&place, &["context", "rm", "one"], 0).contains("No current context"));
     run(&place, &["agents", "list"], 4);
     run(&place, &["context", "rm", "one"], 3);
     server.stop();
@@ -77,16 +77,16 @@ fn a_refused_credential_is_named_by_where_it_is_from() {
     let output = command.env("MUSTER_TOKEN", "muster_api_expired").output().unwrap();
     let err = text(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{err}");
-    assert!(err.contains("does not accept the token of MUSTER_TOKEN"), "{err}");
+    assert!(err.contains("rejected the token in MUSTER_TOKEN"), "{err}");
     assert!(
         err.contains("unset it to use the login of context \"prod\"") && err.lines().count() == 2,
         "{err}"
     );
     let err = run(&place, &["agents", "list", "--token", "wrong\n"], 4);
-    assert!(err.contains("the token of --token"), "{err}");
+    assert!(err.contains("the token in --token"), "{err}");
     // Caught with all that was printed beside it.
     let err = run(&place, &["agents", "list", "--token", "mst_secret\nThis token is shown once."], 2);
-    assert!(err.contains("a token is one word") && err.contains("-o name"), "{err}");
+    assert!(err.contains("must contain only the token") && err.contains("-o name"), "{err}");
     assert!(!err.contains("mst_secret"), "{err}");
 
     // The session is ended at the server by the same login from elsewhere.
@@ -116,7 +116,7 @@ fn who_somebody_is_to_the_server_is_said_without_a_secret() {
     let made = run(&place, &["api-tokens", "create", "ci", "--role", "viewer", "-o", "json"], 0);
     let made: Json = serde_json::from_str(&made).unwrap();
     let said = run(&place, &["whoami", "--token", made["token"].as_str().unwrap()], 0);
-    for line in ["role     viewer", "context  none, a token was given", "until    no end"] {
+    for line in ["role     viewer", "context  none (using a token)", "until    never expires"] {
         assert!(said.contains(line), "{line}: {said}");
     }
     assert_eq!(run(&place, &["whoami", "-o", "name"], 0).trim(), "admin");

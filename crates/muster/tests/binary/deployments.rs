@@ -36,7 +36,7 @@ impl World {
         // The machine joins only once the command has shown what it waits for: a quick one would be joined before that.
         let mut shown = BufReader::new(adding.stderr.take().unwrap());
         let mut said = String::new();
-        while !said.contains("[ ] the machine joins") {
+        while !said.contains("[ ] waiting for the machine to join") {
             assert_ne!(shown.read_line(&mut said).unwrap(), 0, "{said}");
         }
         let address = server.console();
@@ -53,7 +53,7 @@ impl World {
         assert!(lines.any(|line| line.contains("host/h1 is ready")));
         shown.read_to_string(&mut said).unwrap();
         assert!(adding.wait().unwrap().success(), "{said}");
-        assert!(said.contains("[x] joined as h1") && said.contains("[x] engine 28.5.2 answers"), "{said}");
+        assert!(said.contains("[x] joined as h1") && said.contains("[x] engine 28.5.2 is running"), "{said}");
         Self { place, server, seen, _runtime: runtime }
     }
 
@@ -91,12 +91,12 @@ fn a_deployment_is_followed_to_its_end_and_scaled_and_rolled_back() {
     assert_eq!(good(place, &["logs", "shop/web", "--tail", "5"]), "web-1 | a line\n");
     assert_eq!(good(place, &["logs", "shop", "-o", "name"]), "a line\n");
     let none = bad(place, &["logs", "shop/web", "--replica", "7"], 3);
-    assert!(none.contains("shop/web has no replica 7") && none.contains("There are: 1"), "{none}");
+    assert!(none.contains("shop/web has no replica 7") && none.contains("Available: 1"), "{none}");
 
     let scaled = good(place, &["services", "scale", "shop/web=2", "--yes"]);
     assert!(scaled.contains("is done"), "{scaled}");
     assert_eq!(json(place, &["ps", "shop"])["items"].as_array().unwrap().len(), 2);
-    assert!(good(place, &["services", "scale", "shop/web=2", "--yes"]).contains("2 replicas already"));
+    assert!(good(place, &["services", "scale", "shop/web=2", "--yes"]).contains("already has 2 replicas"));
 
     world.compose("web:2", 2);
     assert!(good(place, &["diff"]).contains("image web:1 → web:2"));
@@ -141,12 +141,12 @@ fn a_deployment_says_who_serves_and_what_keeps_the_new_release_from_starting() {
     let told = found(show, || Some(show()).filter(|text| text.contains("does not answer")));
     let line = told.lines().find(|line| line.contains("web: ")).unwrap();
     assert!(
-        line.contains("web: waiting, release 1 to 2, old release 1 serves, 0 of 1 new ready, waits for ")
+        line.contains("web: waiting, release 1 to 2, old release 1 serving, 0 of 1 new ready, waiting for ")
     );
     assert!(line.ends_with(": the registry does not answer"), "{line}");
     good(place, &["deployments", "abort", "2", "--yes"]);
     let back = run(place, &["deployments", "show", "2", "--wait"]);
-    assert!(back.0 == 1 && back.1.contains("web: as before, release 1"), "{back:?}");
+    assert!(back.0 == 1 && back.1.contains("web: unchanged, release 1"), "{back:?}");
     world.server.stop();
 }
 
@@ -157,12 +157,12 @@ fn going_back_leaves_out_releases_that_never_served() {
     world.compose("web:1", 1);
     good(place, &["deploy", "--yes"]);
     let said = bad(place, &["services", "rollback", "shop/web", "--yes"], 3);
-    assert!(said.contains("no earlier release that served") && said.contains("--to"), "{said}");
+    assert!(said.contains("no earlier successful release") && said.contains("--to"), "{said}");
     world.seen.lock().unwrap().fates.insert("docker.io/library/bad:1".to_owned(), Fate::Unhealthy);
     world.compose("bad:1", 1);
     assert_eq!(run(place, &["deploy", "--yes"]).0, 1);
     let said = bad(place, &["services", "rollback", "shop/web", "--yes"], 3);
-    assert!(said.contains("no earlier release that served"), "{said}");
+    assert!(said.contains("no earlier successful release"), "{said}");
     world.compose("web:2", 1);
     good(place, &["deploy", "--yes"]);
     let plan = run(place, &["services", "rollback", "shop/web", "--dry-run"]).1;
@@ -214,7 +214,7 @@ fn an_end_that_does_not_come_in_time_has_its_own_exit_code_and_is_aborted() {
     assert!(code == 6 && said.contains("muster deployments show 1 --wait"), "{code} {said}");
     let begun = good(place, &["deployments", "list"]);
     assert!(begun.contains("running"), "{begun}");
-    assert!(good(place, &["deployments", "abort", "1", "--dry-run"]).contains("go back"));
+    assert!(good(place, &["deployments", "abort", "1", "--dry-run"]).contains("roll back"));
     good(place, &["deployments", "abort", "1", "--yes"]);
     let (code, _, said) = run(place, &["deployments", "show", "1", "--wait"]);
     assert!(code == 1 && said.contains("aborted by admin"), "{code} {said}");
@@ -260,11 +260,14 @@ fn a_host_is_changed_and_leaves_once_nothing_is_meant_to_run_there() {
     assert!(code == 1 && said.contains("cannot be deployed"), "{code} {said}");
     good(place, &["hosts", "set", "h1", "--uncordon"]);
     good(place, &["deploy", "--yes"]);
-    assert!(bad(place, &["hosts", "rm", "h1", "--yes"], 1).contains("1 replica is meant to run on h1"));
-    assert!(run(place, &["projects", "rm", "shop"]).1.contains("1 service stop (web)"));
-    assert_eq!(good(place, &["projects", "rm", "shop", "--yes"]), "project/shop is removed\n");
+    assert!(
+        bad(place, &["hosts", "rm", "h1", "--yes"], 1)
+            .contains("cannot remove h1: 1 replica is scheduled on it")
+    );
+    assert!(run(place, &["projects", "rm", "shop"]).1.contains("1 service will stop (web)"));
+    assert_eq!(good(place, &["projects", "rm", "shop", "--yes"]), "project/shop removed\n");
     bad(place, &["projects", "show", "shop"], 3);
-    assert_eq!(good(place, &["hosts", "rm", "h1", "--yes"]), "host/h1 is removed\n");
-    assert!(good(place, &["hosts", "list"]).contains("There is no host"));
+    assert_eq!(good(place, &["hosts", "rm", "h1", "--yes"]), "host/h1 removed\n");
+    assert!(good(place, &["hosts", "list"]).contains("No hosts yet"));
     world.server.stop();
 }

@@ -38,14 +38,14 @@ fn dev_shows_a_live_agent_and_the_command_line_is_logged_in() {
     let password = server.ready.admin_password.clone().unwrap();
     let (_, out) = server.stop();
     assert!(out.contains(&password) && out.contains("muster agents list"), "{out}");
-    assert!(out.contains("host      none: none was wanted"), "{out}");
+    assert!(out.contains("host      none: disabled by --no-demo-host"), "{out}");
 
     let server = start(&place);
     let again = demo_agent(&place);
     assert_eq!(again["instance_uid"], uid.as_str(), "the demo agent kept its identity");
     let (_, out) = server.stop();
     assert!(
-        out.contains("admin reset-login --data-dir ./var/dev makes") && !out.contains(&password),
+        out.contains("admin reset-login --data-dir ./var/dev resets") && !out.contains(&password),
         "{out}"
     );
 }
@@ -59,7 +59,7 @@ fn dev_takes_another_port_when_its_own_is_taken_and_says_so() {
     let server = place.start(place.command(&args));
     assert_ne!(server.ready.console, format!("http://{address}"));
     let (_, out) = server.stop();
-    assert!(out.contains(&format!("--listen: port {} is taken", address.port())), "{out}");
+    assert!(out.contains(&format!("--listen: port {} is in use", address.port())), "{out}");
 }
 
 #[test]

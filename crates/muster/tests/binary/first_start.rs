@@ -30,8 +30,8 @@ fn a_first_start_prints_login_and_token_once_and_tells_how_to_connect_an_agent()
     assert!(output.status.success(), "{}", text(&output.stderr));
     let (_, out) = server.stop();
     assert!(out.contains("console   https://127.0.0.1:") && !out.contains("mst_"), "{out}");
-    let hint = "Nobody has logged in yet. If the password of the first start is lost, make another:\n  \
-                muster admin reset-login --data-dir data\n";
+    let hint = "Nobody has logged in yet. If you lost the initial password, reset it:\n  muster admin \
+         reset-login --data-dir data\n";
     assert!(out.contains(hint), "{out}");
 
     let (_, out) = place.server(&[]).stop();
@@ -54,6 +54,6 @@ fn reset_login_prints_a_new_password_also_while_the_server_runs() {
     assert!(output.status.success(), "{}", text(&output.stderr));
     let nowhere = place.run(&["admin", "reset-login", "--data-dir", "nowhere"]);
     assert_eq!(nowhere.status.code(), Some(1));
-    assert!(text(&nowhere.stderr).contains("--data-dir: there is no database at nowhere/muster.db"));
+    assert!(text(&nowhere.stderr).contains("--data-dir: no database at nowhere/muster.db"));
     server.stop();
 }

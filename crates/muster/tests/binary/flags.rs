@@ -8,9 +8,9 @@ fn a_wrong_flag_is_named_and_nothing_is_made() {
     let cases: [(&[&str], &str); 9] = [
         (&["--listen", "nowhere"], "--listen: "),
         (&["--opamp-listen", "1.2.3.4"], "--opamp-listen: "),
-        (&["--insecure-http"], "--insecure-http: is for trials on one machine"),
-        (&["--tls-cert", "a.pem"], "--tls-cert: needs --tls-key"),
-        (&["--tls-key", "a.pem"], "--tls-key: needs --tls-cert"),
+        (&["--insecure-http"], "--insecure-http: is for local testing only"),
+        (&["--tls-cert", "a.pem"], "--tls-cert: requires --tls-key"),
+        (&["--tls-key", "a.pem"], "--tls-key: requires --tls-cert"),
         (&["--public-url", "muster"], "--public-url: "),
         (&["--trusted-proxy", "proxy.example"], "--trusted-proxy: "),
         (&["--max-message", "1GiB"], "--max-message: "),
@@ -46,7 +46,7 @@ fn a_damaged_database_is_named_and_what_to_do_is_said() {
     let output = place.run(&[&["server", "--data-dir", "data", "--insecure-http"], &listen[..]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
-    assert!(err.contains("data/muster.db") && err.contains("put a back-up in its place"), "{err}");
+    assert!(err.contains("data/muster.db") && err.contains("restore a backup"), "{err}");
 }
 
 #[test]
@@ -69,7 +69,10 @@ fn a_port_that_is_taken_names_the_flag_and_a_second_server_on_the_same_data_is_r
     let output = place.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
-    assert!(err.contains(&format!("--opamp-listen: cannot listen on {taken}: another program has")), "{err}");
+    assert!(
+        err.contains(&format!("--opamp-listen: cannot listen on {taken}: another process is using")),
+        "{err}"
+    );
     let fixed = ["server", "--data-dir", "data", "--insecure-http", "--listen", "127.0.0.1:0"];
     let output = place.run(&[&fixed[..], &["--opamp-listen", "127.0.0.1:0"]].concat());
     assert_eq!(output.status.code(), Some(1));
@@ -78,7 +81,7 @@ fn a_port_that_is_taken_names_the_flag_and_a_second_server_on_the_same_data_is_r
     // Mostly it is the same port as well.
     let output = place.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
     let err = text(&output.stderr);
-    assert!(err.contains("another muster server is running on data, and has the port"), "{err}");
+    assert!(err.contains("another muster server is running on data and uses the port"), "{err}");
     server.stop();
 }
 

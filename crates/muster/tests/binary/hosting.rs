@@ -50,7 +50,7 @@ fn a_host_is_added_by_one_command_that_is_shown_once() {
     good(&place, &["hosts", "tokens", "revoke", id, "--yes"]);
     assert!(good(&place, &["hosts", "tokens", "list"]).contains("revoked"));
     // What is not there is not asked about first.
-    assert!(bad(&place, &["hosts", "tokens", "revoke", "99"], 3).contains("there is no join token 99"));
+    assert!(bad(&place, &["hosts", "tokens", "revoke", "99"], 3).contains("join token 99 not found"));
     bad(&place, &["hosts", "tokens", "revoke", "99", "--yes"], 3);
     bad(&place, &["hosts", "tokens", "revoke", "x", "--yes"], 3);
 
@@ -59,7 +59,7 @@ fn a_host_is_added_by_one_command_that_is_shown_once() {
     bad(&place, &["hosts", "add", "--expires", "30d"], 2);
     bad(&place, &["hosts", "add", "--replace", "nobody"], 3);
     let (code, _, err) = run(&place, &["hosts", "add", "three", "--expires", "1s", "--wait"]);
-    assert!(code == 6 && err.contains("[ ] the machine joins"), "{code}: {err}");
+    assert!(code == 6 && err.contains("[ ] waiting for the machine to join"), "{code}: {err}");
 
     for verb in [&["show"][..], &["log"], &["rm", "--yes"], &["set", "--cordon"]] {
         let args = [&["hosts", verb[0], "nobody"], &verb[1..]].concat();
@@ -93,10 +93,10 @@ fn a_plan_is_shown_and_refused_while_there_is_no_host() {
     let named = run(&place, &[&["diff", "--project", "other"], &file[..]].concat());
     assert!(named.1.starts_with("project/other:"), "{}", named.1);
     bad(&place, &[&["diff", "--project", "No Name"], &file[..]].concat(), 2);
-    assert!(good(&place, &["projects", "list"]).contains("There is no project"));
-    assert!(good(&place, &["services", "list"]).contains("There is no service"));
+    assert!(good(&place, &["projects", "list"]).contains("No projects yet"));
+    assert!(good(&place, &["services", "list"]).contains("No services yet"));
     assert!(good(&place, &["ps"]).contains("No replica"));
-    assert!(good(&place, &["deployments", "list"]).contains("Nothing was deployed"));
+    assert!(good(&place, &["deployments", "list"]).contains("No deployments yet"));
     assert_eq!(json(&place, &["ps"]), serde_json::json!({"items": []}));
     server.stop();
 }
@@ -123,7 +123,9 @@ fn what_is_wrong_in_compose_files_is_told_with_its_place() {
         "services: {web: {image: nginx}, top: {image: nginx, profiles: [debug]}}\n",
     );
     let unknown = run(&place, &["deploy", "--project", "p", "--profile", "nope", "--yes"]);
-    assert!(unknown.0 == 1 && unknown.2.contains("no service has the profile \"nope\"; there are \"debug\""));
+    assert!(
+        unknown.0 == 1 && unknown.2.contains("no service has the profile \"nope\"; available: \"debug\"")
+    );
     let mut diff = place.command(&["diff", "--project", "p"]);
     let said = text(&diff.env("COMPOSE_PROFILES", "nope,debug").output().unwrap().stderr);
     assert!(said.contains("COMPOSE_PROFILES: no service has the profile nope"), "{said}");
@@ -215,7 +217,7 @@ fn secrets_and_registries_take_contents_and_never_show_them() {
     assert!(!listed.to_string().contains("hunter2"));
     bad(&place, &["registries", "rm", "other.example", "--yes"], 3);
     good(&place, &["registries", "rm", "registry.example:5000", "--yes"]);
-    assert!(good(&place, &["registries", "list"]).contains("There is no credential"));
+    assert!(good(&place, &["registries", "list"]).contains("No registry credentials"));
     server.stop();
 }
 

@@ -10,7 +10,7 @@ fn a_back_up_is_made_beside_a_running_server_and_restored_into_a_new_directory()
     let server = place.server(&["--insecure-http"]);
     let made = place.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]);
     assert!(made.status.success(), "{}", text(&made.stderr));
-    assert!(text(&made.stdout).contains("is NOT in it"), "{}", text(&made.stdout));
+    assert!(text(&made.stdout).contains("is NOT included"), "{}", text(&made.stdout));
     assert_eq!(place.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]).status.code(), Some(2));
     assert_eq!(place.run(&["backup", "--data-dir", "nowhere", "--to", "c"]).status.code(), Some(3));
     assert_eq!(place.run(&["restore", "b.tar.gz", "--data-dir", "data"]).status.code(), Some(2));
@@ -22,7 +22,7 @@ fn a_back_up_is_made_beside_a_running_server_and_restored_into_a_new_directory()
     std::fs::rename(place.path("new"), place.path("data")).unwrap();
     let server = place.server(&["--insecure-http", "--key-file", "lost/master.key"]);
     assert!(server.ready.admin_password.is_none());
-    assert!(server.log().contains("the data was restored at"), "{}", server.log());
+    assert!(server.log().contains("data restored at"), "{}", server.log());
     server.stop();
 }
 

@@ -35,13 +35,13 @@ fn one_file_is_unchanged_whatever_it_is_called_here() {
     assert_eq!(good(&place, &[&apply[..], &["-f", "other.yaml"]].concat()), unchanged);
     assert_eq!(text(&fed(&place, &[&apply[..], &["-f", "-"]].concat(), FIRST).stdout), unchanged);
     assert_eq!(json(&place, &["configs", "show", "edge"])["files"][0]["name"], "collector.yaml");
-    assert_eq!(good(&place, &["configs", "diff", "edge", "-f", "other.yaml"]), "There is no difference.\n");
+    assert_eq!(good(&place, &["configs", "diff", "edge", "-f", "other.yaml"]), "No differences.\n");
 
     let renamed = good(&place, &[&apply[..], &["-f", "other.yaml", "--file-name", "other.yaml"]].concat());
     assert!(renamed.starts_with("config/edge changed: revision 2"), "{renamed}");
     assert_eq!(json(&place, &["configs", "show", "edge"])["files"][0]["name"], "other.yaml");
     let two = ["-f", "other.yaml", "-f", "deep/er/collector.yaml", "--file-name", "x"];
-    assert!(bad(&place, &[&apply[..], &two].concat(), 2).contains("--file-name: there are 2 files"));
+    assert!(bad(&place, &[&apply[..], &two].concat(), 2).contains("--file-name: expected one file, got 2"));
     bad(&place, &[&apply[..], &["-f", "nothing.yaml"]].concat(), 3);
     server.stop();
 }
@@ -85,7 +85,7 @@ fn a_viewer_is_told_what_applying_would_do_though_secrets_are_masked() {
     let dry = ["configs", "apply", "-f", "edge.yaml", "--dry-run", "--token", &token];
     assert_eq!(good(&place, &dry), "config/edge unchanged: revision 1 (--dry-run)\n");
     let diff = ["configs", "diff", "edge", "-f", "edge.yaml", "--token", &token];
-    assert_eq!(good(&place, &diff), "There is no difference.\n");
+    assert_eq!(good(&place, &diff), "No differences.\n");
     bad(&place, &["configs", "apply", "new", "-f", "edge.yaml", "--token", &token], 4);
     write(&place, "edge.yaml", &body.replace("hunter2hunter2", "other-secret"));
     assert_eq!(good(&place, &dry), "config/edge changed: revision 2 (--dry-run)\n");
@@ -113,10 +113,10 @@ fn the_doctor_reports_a_data_directory_that_is_not_there() {
     let place = Place::new();
     let free = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
     let (code, out, _) = run(&place, &[&["doctor"], &free[..]].concat());
-    assert!(code == 0 && out.contains("warning   data directory: there is no data directory"), "{out}");
+    assert!(code == 0 && out.contains("warning   data directory: data directory"), "{out}");
     let (code, out, _) = run(&place, &[&["doctor", "--data-dir", "nowhere"], &free[..]].concat());
     assert!(
-        code == 1 && out.contains("FAILED    data directory: there is no data directory nowhere"),
+        code == 1 && out.contains("FAILED    data directory: data directory nowhere does not exist"),
         "{out}"
     );
 }

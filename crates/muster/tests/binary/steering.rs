@@ -31,9 +31,7 @@ fn what_waiting_commands_print_is_the_state_after_the_wait() {
     let aborted = json(&place, &["assignments", "abort", id, "--yes"]);
     assert_eq!(aborted["state"], "aborted");
 
-    for (verb, why) in
-        [("resume", "only a rollout that is paused"), ("abort", "there is no rollout to abort")]
-    {
+    for (verb, why) in [("resume", "only a paused rollout"), ("abort", "there is no rollout to abort")] {
         for consent in [&["--yes"][..], &["--dry-run"], &[]] {
             let (code, out, err) = run(&place, &[&["assignments", verb, id], consent].concat());
             assert_eq!((code, out.as_str()), (1, ""), "no plan: {err}");
@@ -44,7 +42,7 @@ fn what_waiting_commands_print_is_the_state_after_the_wait() {
     let plan = good(&place, &["assignments", "rm", id, "--clear", "--dry-run"]);
     assert!(plan.contains(&uid) && plan.contains("demo-agent"), "{plan}");
     let gone = good(&place, &["assignments", "rm", id, "--clear", "--yes", "--wait"]);
-    assert!(gone.contains("is removed"), "{gone}");
+    assert!(gone.contains(" removed"), "{gone}");
     bad(&place, &["assignments", "show", id], 3);
     server.stop();
 }
@@ -84,15 +82,15 @@ fn a_change_that_reaches_nobody_says_so() {
     let create = [&["assignments", "create", "otel"], &nobody[..]].concat();
     let (code, out, err) = run(&place, &[&create[..], &["--dry-run"]].concat());
     assert!(
-        code == 0 && out.contains("It matches no agent now.") && err.contains("warning: "),
+        code == 0 && out.contains("No agents currently match.") && err.contains("warning: "),
         "{out} {err}"
     );
     let (code, out, err) = run(&place, &[&create[..], &["--yes", "-o", "json"]].concat());
-    assert!(code == 0 && err.contains("warning: the selector matches no agent now"), "{out} {err}");
+    assert!(code == 0 && err.contains("warning: the selector currently matches no agents"), "{out} {err}");
     let made: serde_json::Value = serde_json::from_str(&out).unwrap();
     let (_, _, err) =
         run(&place, &["assignments", "set-revision", made["id"].as_str().unwrap(), "1", "--yes"]);
-    assert!(err.contains("warning: the selector matches no agent now"), "{err}");
+    assert!(err.contains("warning: the selector currently matches no agents"), "{err}");
 
     let labels = [&["labels", "set", "a=b"], &nobody[..], &["--yes"]].concat();
     assert!(bad(&place, &labels, 3).contains("no agent matches service.name=nobody"));
@@ -132,7 +130,7 @@ fn an_assignment_is_changed_with_a_plan_and_by_its_configurations_name() {
     ] {
         assert!(plan.contains(line), "{line}: {plan}");
     }
-    assert!(bad(&place, &set, 2).contains("no terminal to ask"));
+    assert!(bad(&place, &set, 2).contains("confirmation without a terminal"));
     let changed = json(&place, &[&set[..], &["--yes"]].concat());
     assert_eq!((&changed["priority"], &changed["batch_percent"]), (&(-5).into(), &20.into()), "{changed}");
     assert_eq!(changed["selector"], "service.name=demo-agent");
@@ -141,7 +139,7 @@ fn an_assignment_is_changed_with_a_plan_and_by_its_configurations_name() {
     assert_eq!(json(&place, &["assignments", "set", "otel", "--all", "--yes"])["selector"], "");
 
     good(&place, &["assignments", "create", "otel", "-l", "env=other", "--yes"]);
-    assert!(bad(&place, &["assignments", "show", "otel"], 2).contains("several assignments give otel"));
+    assert!(bad(&place, &["assignments", "show", "otel"], 2).contains("several assignments use otel"));
     bad(&place, &["assignments", "show", "nope"], 3);
     bad(&place, &["assignments", "show", "999"], 3);
     server.stop();

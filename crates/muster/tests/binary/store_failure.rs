@@ -57,11 +57,12 @@ fn s7_while_the_store_fails_new_agents_are_unavailable_and_reports_are_kept_unti
         let error = fresh.ask(&report(2, 0, "fresh")).await.error_response.expect("an error");
         assert_eq!(error.r#type, 2, "{error:?}");
         assert!(known.ask(&report(1, 1, "meanwhile")).await.error_response.is_none());
-        until("the log of the failure", || server.log().contains("the database takes no writes")).await;
+        until("the log of the failure", || server.log().contains("the database is not accepting writes"))
+            .await;
         assert!(other.ask(&report(3, 1, "also meanwhile")).await.error_response.is_none());
 
         limit_files(&server, "unlimited");
-        until("the recovery", || server.log().contains("the database takes writes again")).await;
+        until("the recovery", || server.log().contains("the database is accepting writes again")).await;
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
         assert!(fresh.ask(&report(2, 0, "fresh")).await.error_response.is_none());
         let password = server.ready.admin_password.clone().unwrap();

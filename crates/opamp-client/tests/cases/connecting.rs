@@ -52,7 +52,7 @@ async fn a_header_that_http_does_not_allow_is_refused_without_showing_it() {
 async fn a_name_that_does_not_resolve_is_called_that() {
     let (_client, mut events) = builder("ws://name.invalid:4320").start().await.unwrap();
     let (reason, _) = disconnected(&mut events).await;
-    assert!(reason.starts_with("the name \"name.invalid\" cannot be resolved"), "{reason}");
+    assert!(reason.starts_with("cannot resolve \"name.invalid\""), "{reason}");
 }
 
 #[tokio::test]

@@ -158,7 +158,7 @@ async fn c26_an_answer_over_the_limit_is_not_read_to_its_end() {
         peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], &gzip(&vec![0; 5_000_000])).await;
     });
     for reason in [announced.await, endless.await, bomb.await] {
-        assert_eq!(reason, "the server's answer is larger than 10000 bytes");
+        assert_eq!(reason, "the server's response is larger than 10000 bytes");
     }
 }
 
@@ -168,7 +168,7 @@ async fn an_endless_error_page_is_not_read_to_its_end() {
         peer.write(b"HTTP/1.1 500 No\r\ntransfer-encoding: chunked\r\n\r\n").await;
         while peer.try_write(format!("1000\r\n{}\r\n", "x".repeat(0x1000)).as_bytes()).await {}
     });
-    assert!(reason.await.ends_with("answers with status 500"));
+    assert!(reason.await.ends_with("returned status 500"));
 }
 
 #[tokio::test]
@@ -176,14 +176,14 @@ async fn a_web_page_in_place_of_an_answer_is_called_that() {
     let reason = refusal(async |peer| {
         peer.respond(200, &[("content-type", "text/html")], b"<html>login</html>").await
     });
-    assert!(reason.await.ends_with("answers with \"text/html\", so it is no OpAMP server"));
+    assert!(reason.await.ends_with("returned content type \"text/html\"; it is not an OpAMP server"));
 }
 
 #[tokio::test]
 async fn damaged_gzip_and_unknown_codings_are_told() {
     let damaged =
         refusal(async |peer| peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], b"no gzip").await);
-    assert!(damaged.await.contains("gzip is damaged"));
+    assert!(damaged.await.contains("invalid gzip"));
     let unknown =
         refusal(async |peer| peer.respond(200, &[PROTOBUF, ("content-encoding", "br")], b"x").await);
     assert!(unknown.await.contains("Content-Encoding other than gzip"));

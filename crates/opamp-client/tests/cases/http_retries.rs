@@ -78,10 +78,7 @@ async fn c20_after_401_the_same_report_comes_with_fresh_headers() {
         assert_eq!(first.header("authorization"), Some("Bearer token-0"));
         peer.respond(401, &[], b"").await;
         let (reason, retry_in) = disconnected(&mut events).await;
-        assert!(
-            reason.contains("does not accept the credentials (401)") && !reason.contains("token-"),
-            "{reason}"
-        );
+        assert!(reason.contains("rejected the credentials (401)") && !reason.contains("token-"), "{reason}");
         assert!(retry_in.is_some());
         if scheme == "http" {
             let second = acknowledge_request(&mut peer).await;
@@ -103,7 +100,7 @@ async fn headers_that_cannot_be_had_are_a_failed_attempt() {
     let provider = || async { Err("the vault is sealed".to_owned()) };
     let (_client, mut events) = builder(server.url("ws")).headers(provider).start().await.unwrap();
     let (reason, _) = disconnected(&mut events).await;
-    assert_eq!(reason, "the headers cannot be had: the vault is sealed");
+    assert_eq!(reason, "cannot get request headers: the vault is sealed");
 }
 
 #[tokio::test]
@@ -114,7 +111,7 @@ async fn c21_retx_1_a_request_without_an_answer_is_given_up_and_comes_again() {
     let mut hung = server.accept().await;
     let first = hung.request().await;
     let (reason, _) = disconnected(&mut events).await;
-    assert!(reason.contains("did not answer"), "{reason}");
+    assert!(reason.contains("did not respond"), "{reason}");
     assert!(hung.ends().await);
     let mut peer = server.accept().await;
     assert_eq!(acknowledge_request(&mut peer).await.body, first.body);
@@ -143,7 +140,8 @@ async fn c31_a_port_without_a_listener_is_tried_again_and_again() {
     let (_client, mut events) = builder(format!("http://{address}/v1/opamp")).start().await.unwrap();
     for _ in 0..3 {
         let (reason, retry_in) = disconnected(&mut events).await;
-        let expected = format!("nothing listens on 127.0.0.1 port {} (connection refused)", address.port());
+        let expected =
+            format!("nothing is listening on 127.0.0.1 port {} (connection refused)", address.port());
         assert_eq!(reason, expected);
         assert!(retry_in.unwrap() <= Duration::from_millis(20));
     }

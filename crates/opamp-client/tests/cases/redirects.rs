@@ -70,8 +70,8 @@ async fn c19_a_redirect_from_tls_to_plain_text_or_without_a_place_is_refused() {
     let (_client, mut events) = builder(server.url("wss")).tls(tls).start().await.unwrap();
     for (location, expected) in [
         (Some("http://127.0.0.1:1/v1/opamp"), "from TLS to plain text"),
-        (Some("ftp://127.0.0.1/"), "the scheme \"ftp\""),
-        (None, "without saying where to"),
+        (Some("ftp://127.0.0.1/"), "the unsupported scheme \"ftp\""),
+        (None, "without a Location header"),
     ] {
         let mut peer = server.accept().await;
         peer.request().await;

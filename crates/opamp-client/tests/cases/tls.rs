@@ -67,7 +67,7 @@ async fn a_certificate_for_another_name_is_called_that() {
     let authority = Authority::new("test");
     let server = FakeServer::tls(authority.server_config(&["other.example"])).await;
     let reason = reason_against(&server, server.url("https"), trusting(&authority)).await;
-    assert!(reason.contains("is not for the name \"127.0.0.1\""), "{reason}");
+    assert!(reason.contains("is not valid for the name \"127.0.0.1\""), "{reason}");
 }
 
 #[tokio::test]
@@ -79,12 +79,12 @@ async fn a_pinned_authority_is_trusted_and_no_other() {
 
     let wrong = SpkiPin::of_certificate(&other.der()).unwrap();
     let reason = reason_against(&server, server.url("wss"), Tls::new().with_pin(wrong)).await;
-    assert!(reason.contains("has a pinned key"), "{reason}");
+    assert!(reason.contains("matches a pinned key"), "{reason}");
 
     // The right key does not make up for a wrong name.
     let server = FakeServer::tls(authority.server_config(&["other.example"])).await;
     let reason = reason_against(&server, server.url("wss"), Tls::new().with_pin(pin)).await;
-    assert!(reason.contains("is not for the name"), "{reason}");
+    assert!(reason.contains("is not valid for the name"), "{reason}");
 }
 
 #[tokio::test]

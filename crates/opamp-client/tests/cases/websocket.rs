@@ -157,7 +157,7 @@ async fn c21_a_handshake_without_an_answer_ends_and_is_tried_again() {
     let mut hung = server.accept().await;
     hung.request().await;
     let (reason, _) = disconnected(&mut events).await;
-    assert!(reason.contains("no connection came about"), "{reason}");
+    assert!(reason.contains("could not establish a connection"), "{reason}");
     assert!(hung.ends().await);
     server.accept().await.request().await;
 }
@@ -171,7 +171,7 @@ async fn a_handshake_with_a_wrong_answer_is_no_connection() {
     let wrong = "HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\nconnection: upgrade\r\nsec-websocket-accept: AAAA\r\n\r\n";
     peer.write(wrong.as_bytes()).await;
     let (reason, _) = disconnected(&mut events).await;
-    assert!(reason.contains("does not complete the WebSocket handshake"), "{reason}");
+    assert!(reason.contains("did not complete the WebSocket handshake"), "{reason}");
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ impl RemoteConfig {
             }
             saved.status = RemoteConfigStatuses::Failed;
             saved.error =
-                format!("the agent ended {} times while it applied this configuration", saved.interruptions);
+                format!("the agent exited {} times while applying this configuration", saved.interruptions);
         }
         let status = status_message(&saved);
         (Self { identity: Some(saved.hash.clone()), last: Some(saved), interrupted: None }, Some(status))

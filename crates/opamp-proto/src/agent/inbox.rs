@@ -79,7 +79,7 @@ impl AgentSession {
         if kind != ServerErrorResponseType::Unavailable {
             let reason = match kind {
                 ServerErrorResponseType::BadRequest => format!("bad request: {text}"),
-                _ => format!("error without a known cause: {text}"),
+                _ => format!("unknown error: {text}"),
             };
             self.event(Event::MessageRefused { reason });
             return Answer::Refused;

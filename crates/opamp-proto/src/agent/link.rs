@@ -318,7 +318,7 @@ impl AgentSession {
             Link::Waiting { until } if now >= until => self.attempt(now),
             Link::Connecting { until } if now >= until => {
                 self.outputs.push_back(Output::Abort);
-                self.failed(now, &too_long("no connection came about", self.timing.connect));
+                self.failed(now, &too_long("could not establish a connection", self.timing.connect));
             }
             Link::Awaiting { until } if now >= until => self.unanswered_too_long(now),
             Link::Open { .. } if self.next_beat().is_some_and(|beat| now >= beat) => self.report(now),
@@ -331,7 +331,7 @@ impl AgentSession {
     }
 
     fn unanswered_too_long(&mut self, now: Moment) {
-        let failure = too_long("the server did not answer", self.timing.answer);
+        let failure = too_long("the server did not respond", self.timing.answer);
         match self.transport {
             Transport::Http => {
                 self.outputs.push_back(Output::Abort);

@@ -81,10 +81,10 @@ impl Default for Timing {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSettings {
     /// A time of zero would spin.
-    #[error("the time {0:?} must be longer than zero")]
+    #[error("the duration {0:?} must be greater than zero")]
     ZeroTime(&'static str),
     /// The pauses have to grow.
-    #[error("the longest pause must not be shorter than the first one")]
+    #[error("the maximum backoff must not be shorter than the initial backoff")]
     Backoff,
 }
 

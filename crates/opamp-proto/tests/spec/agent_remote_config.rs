@@ -186,7 +186,7 @@ fn an_agent_that_died_while_applying_asks_once_more_and_then_reports_failed() {
     let outputs = agent.input(Input::Start);
     let status = report(&outputs).remote_config_status.unwrap();
     assert_eq!(status.status, RemoteConfigStatuses::Failed as i32);
-    assert!(status.error_message.contains("ended 2 times"), "{}", status.error_message);
+    assert!(status.error_message.contains("exited 2 times"), "{}", status.error_message);
 }
 
 #[test]

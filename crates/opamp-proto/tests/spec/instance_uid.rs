@@ -54,9 +54,9 @@ fn the_specification_s_own_example_is_accepted_though_it_is_version_1() {
 fn errors_name_the_fault() {
     assert_eq!(
         InstanceUid::try_from_slice(&[1; 26]).unwrap_err().to_string(),
-        "instance_uid has 26 bytes, it must have exactly 16"
+        "instance_uid has 26 bytes; expected 16"
     );
     assert_eq!(InstanceUid::try_from_slice(&[0; 16]), Err(InvalidUid::Zero));
-    assert_eq!("hello".parse::<InstanceUid>().unwrap_err().to_string(), "\"hello\" is no UUID");
+    assert_eq!("hello".parse::<InstanceUid>().unwrap_err().to_string(), "invalid UUID \"hello\"");
     assert_eq!("00000000-0000-0000-0000-000000000000".parse::<InstanceUid>(), Err(InvalidUid::Zero));
 }

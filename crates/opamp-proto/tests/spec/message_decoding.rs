@@ -183,8 +183,8 @@ fn health_9_components_nest_deeply_and_hostile_nesting_is_refused() {
 #[test]
 fn errors_name_the_field() {
     let refused = |bytes: &[u8]| RawAgentToServer::decode(bytes).unwrap_err().to_string();
-    assert_eq!(refused(&[2 << 3 | 2, 0]), "AgentToServer is malformed: field 2 is no number");
-    assert_eq!(refused(&[1 << 3, 0]), "AgentToServer is malformed: field 1 is a number");
+    assert_eq!(refused(&[2 << 3 | 2, 0]), "AgentToServer is malformed: field 2 must be numeric");
+    assert_eq!(refused(&[1 << 3, 0]), "AgentToServer is malformed: field 1 must not be numeric");
     assert_eq!(refused(&[1 << 3 | 5, 0, 0, 0, 0]), "AgentToServer is malformed: field 1 has the wrong type");
     assert_eq!(
         refused(&[1 << 3 | 2, 9, 0]),
@@ -231,7 +231,7 @@ fn a_part_of_tiny_elements_is_refused_before_it_fills_the_memory() {
     let check = |bytes: &[u8]| RawAgentToServer::decode(bytes).unwrap().check(Part::Description);
     assert_eq!(check(&part(1024)), Ok(()));
     let refusal = check(&part(7_900_000)).unwrap_err().to_string();
-    assert_eq!(refusal, "agent_description is malformed: it has 15800000 bytes, at most 1048576 are taken");
+    assert_eq!(refusal, "agent_description is malformed: it has 15800000 bytes; the limit is 1048576");
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn an_effective_config_of_very_many_files_is_refused_before_it_fills_the_memory(
     };
     assert_eq!(check(&config(1024)), Ok(()));
     let refusal = check(&config(1025)).unwrap_err().to_string();
-    assert_eq!(refusal, "effective_config is malformed: it has more files than the 1024 that are taken");
+    assert_eq!(refusal, "effective_config is malformed: it has more than 1024 files");
     // The merge of two maps has the files of both, and a file without a name and content has two bytes.
     assert!(check(&[config(800), config(800)].concat()).is_err());
     let empty = [10, 0].repeat(1_000_000);

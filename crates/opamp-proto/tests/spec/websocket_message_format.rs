@@ -68,7 +68,7 @@ fn ws_9_ws_10_a_header_other_than_0_is_malformed() {
     assert_eq!(frame::data(&[0x0a, 0x10]), Err(FrameError::NonZero(10)));
     let largest = [[0xff; 9].as_slice(), &[0x01]].concat();
     assert_eq!(frame::data(&largest), Err(FrameError::NonZero(u64::MAX)));
-    assert_eq!(FrameError::NonZero(10).to_string(), "the header is 10, it must be 0");
+    assert_eq!(FrameError::NonZero(10).to_string(), "invalid header 10; expected 0");
 }
 
 #[test]

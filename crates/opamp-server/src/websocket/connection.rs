@@ -247,7 +247,7 @@ impl<H: Handler> Connection<H> {
             }
             Outcome::Unauthorized(why) => {
                 self.refused(Reason::Unauthorized);
-                tracing::info!(reason = %why, "an agent's credential is not good for its instance_uid");
+                tracing::info!(reason = %why, "an agent's credential is not valid for its instance_uid");
                 Err(End::closing(CloseReason::Policy))
             }
             Outcome::Busy(uid, overload) => {
@@ -264,7 +264,7 @@ impl<H: Handler> Connection<H> {
     /// UNAVAILABLE; the client disconnects by itself (THROTTLE-2).
     async fn turn_away(&mut self, uid: Bytes, overload: Overload) -> Result<(), End> {
         let nanos = overload.retry_after.map_or(0, |wait| u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX));
-        self.send_message(&wire::ServerToAgent::unavailable(uid, "too much to do at the moment", nanos)).await
+        self.send_message(&wire::ServerToAgent::unavailable(uid, "the server is overloaded", nanos)).await
     }
 
     async fn send_message(&mut self, message: &wire::ServerToAgent) -> Result<(), End> {
@@ -365,7 +365,7 @@ impl<H: Handler> Connection<H> {
             Poll::Pending => match Box::pin(tokio::time::timeout(timeout, sending)).await {
                 Ok(result) => result,
                 Err(_) => {
-                    tracing::debug!("a peer does not read what is written; its connection is dropped");
+                    tracing::debug!("dropping a connection: the peer is not reading");
                     return Err(End::broken());
                 }
             },
@@ -375,7 +375,7 @@ impl<H: Handler> Connection<H> {
 
     /// The codec found a fault. It has queued a close frame that says which; it leaves with the next poll.
     async fn on_fault(&mut self, error: &WebSocketError) -> End {
-        tracing::debug!(%error, "a WebSocket ended");
+        tracing::debug!(%error, "WebSocket closed");
         let why = match error {
             WebSocketError::ConnectionClosed => Disconnect::Closed,
             WebSocketError::FrameTooLarge => {

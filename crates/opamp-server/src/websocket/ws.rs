@@ -97,11 +97,11 @@ impl Accepted {
 pub(super) fn close_frame(reason: CloseReason) -> Frame {
     let (code, text) = match reason {
         CloseReason::GoingAway => (CloseCode::Away, "the server is going away"),
-        CloseReason::Policy => (CloseCode::Policy, "this credential is not good here"),
+        CloseReason::Policy => (CloseCode::Policy, "invalid credential"),
         CloseReason::NotBinary => (CloseCode::Unsupported, "OpAMP uses binary messages"),
         CloseReason::TooBig => (CloseCode::Size, "the message is too big"),
-        CloseReason::Busy => (CloseCode::Again, "too much to do at the moment"),
-        CloseReason::Replaced => (CloseCode::Policy, "another connection took over"),
+        CloseReason::Busy => (CloseCode::Again, "the server is overloaded"),
+        CloseReason::Replaced => (CloseCode::Policy, "replaced by another connection"),
     };
     Frame::close(code, text)
 }

@@ -118,7 +118,7 @@ pub(super) fn turns(
         } else if let Some(why) = volume {
             return Err(why);
         } else if twin {
-            return Err(Why::Waits(vec![format!("{} to be gone, since it runs once only", other.name)]));
+            return Err(Why::Waits(vec![format!("{} to be removed, because it is a singleton", other.name)]));
         } else if let (Some(address), true) = (address, unclaimed) {
             return Err(in_use(planner, format!("address {}", address.ip), other));
         }
@@ -161,7 +161,7 @@ fn in_the_way(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> O
     }
     if !stranger {
         return Some(Why::Waits(vec![format!(
-            "{} to be gone, since it writes to the same place",
+            "{} to be removed, because it writes to the same storage",
             other.name
         )]));
     }
@@ -174,7 +174,7 @@ fn in_the_way(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> O
     match (held, listed) {
         (Some(name), _) => Some(in_use(planner, format!("volume `{name}`"), other)),
         (None, Some(_)) if spec.kind != Kind::Singleton => {
-            Some(in_use(planner, "what it writes to".to_owned(), other))
+            Some(in_use(planner, "its writable storage".to_owned(), other))
         }
         (None, _) => None,
     }
@@ -200,7 +200,7 @@ pub(super) fn network_name<'a>(planner: &Planner<'a>, id: &NetworkId) -> Result<
     let network = planner.desired.networks.iter().find(|network| network.id == *id);
     network
         .map(|network| network.name.as_str())
-        .ok_or_else(|| Why::Refused(format!("the state does not list its network {id}")))
+        .ok_or_else(|| Why::Refused(format!("its network {id} is not in the desired state")))
 }
 
 /// Whether the state lists the volumes and files that it mounts.
@@ -210,11 +210,13 @@ fn listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), Why> {
             MountSource::Volume { volume_id } => {
                 let volume = planner.desired.volume(volume_id);
                 if volume.is_none_or(|volume| volume.state == VolumeState::Delete) {
-                    return Err(Why::Refused(format!("the state does not keep its volume {volume_id}")));
+                    return Err(Why::Refused(format!(
+                        "its volume {volume_id} is not kept in the desired state"
+                    )));
                 }
             }
             MountSource::File { file_id } if planner.desired.file(file_id).is_none() => {
-                return Err(Why::Refused(format!("the state does not list its file {file_id}")));
+                return Err(Why::Refused(format!("its file {file_id} is not in the desired state")));
             }
             MountSource::File { .. } | MountSource::Tmpfs { .. } | MountSource::HostPath { .. } => {}
         }
@@ -234,7 +236,11 @@ fn pull(planner: &mut Planner<'_>, spec: &ReplicaSpec) {
     }
     let title = format!("image {image}");
     if spec.image.pull == Pull::Never {
-        return planner.hold(item, title, Why::Refused("not on this host, and may not be pulled".to_owned()));
+        return planner.hold(
+            item,
+            title,
+            Why::Refused("not on this host, and the pull policy forbids pulling".to_owned()),
+        );
     }
     let actions = vec![Action::PullImage { image }];
     planner.step(Step { item, title, phase: Phase::Replicas, needs: Vec::new(), actions });

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A text that is no block of addresses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no block of addresses like 10.208.4.0/24 (bits after the prefix must be zero)")]
+#[error("invalid CIDR `{0}`; use one like 10.208.4.0/24 (host bits must be zero)")]
 pub struct BadBlock(String);
 
 /// A block of IPv4 or IPv6 addresses. A single address is one of full length.

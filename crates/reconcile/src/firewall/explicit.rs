@@ -19,14 +19,14 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
         Chain::NetOut => &mut chains.net_out,
         Chain::HostIn => &mut chains.host_in,
         Chain::MeshIn => return Err("this host has no mesh yet".to_owned()),
-        Chain::Unknown => return Err("this version does not know where the rule stands".to_owned()),
+        Chain::Unknown => return Err("this version does not support the rule's chain".to_owned()),
     };
     let src = End::of(&rule.src, zones)?;
     let dst = End::of(&rule.dst, zones)?;
     if let (Some(src), Some(dst)) = (src.is_v4(), dst.is_v4())
         && src != dst
     {
-        return Err("one end is IPv4, the other IPv6".to_owned());
+        return Err("the rule mixes IPv4 and IPv6".to_owned());
     }
     let mut line = String::new();
     src.write(Side::Source, &mut line);
@@ -65,7 +65,7 @@ impl<'a> End<'a> {
                 zones
                     .iter()
                     .find(|zone| zone.id == *id)
-                    .ok_or_else(|| format!("there is no network {id} here"))?,
+                    .ok_or_else(|| format!("network {id} not found on this host"))?,
             ),
         })
     }
@@ -103,7 +103,7 @@ fn ports(proto: Option<Protocol>, ports: &[PortRange]) -> Result<String, String>
         return Ok(word.map(|word| format!("meta l4proto {word} ")).unwrap_or_default());
     }
     if let Some(bad) = ports.iter().find(|range| range.first > range.last) {
-        return Err(format!("ports {}-{} are none", bad.first, bad.last));
+        return Err(format!("invalid port range {}-{}", bad.first, bad.last));
     }
     let set = merged(ports).iter().map(|(first, last)| span(*first, *last)).collect::<Vec<_>>().join(", ");
     Ok(match word {

@@ -21,7 +21,7 @@ impl fmt::Display for Plan {
             }
         }
         if !self.held.is_empty() {
-            writeln!(f, "not now:")?;
+            writeln!(f, "deferred:")?;
         }
         for held in &self.held {
             writeln!(f, "  {held}")?;
@@ -58,32 +58,32 @@ impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotFresh => {
-                f.write_str("not taken away before the control plane has said so on this connection")
+                f.write_str("not removed until the control plane confirms it on this connection")
             }
-            Self::Adopt => f.write_str("not removed, since the state only adopts"),
-            Self::Budget => f.write_str("not removed, since the state announced fewer removals"),
-            Self::Fenced => f.write_str("may not start on this host"),
+            Self::Adopt => f.write_str("not removed while the host is adopting"),
+            Self::Budget => f.write_str("not removed: the desired state announced fewer removals"),
+            Self::Fenced => f.write_str("not allowed to start on this host"),
             Self::InUse { what, by, adopting } => {
-                write!(f, "{what} is in use by {by}, which this server does not know")?;
+                write!(f, "{what} is in use by {by}, which is unknown to this server")?;
                 match adopting {
                     true => f.write_str(
-                        ": `muster hosts set HOST --adopting=false` lets this host remove it, and whatever else this server \
-                         does not know",
+                        "; `muster hosts set HOST --adopting=false` lets this host remove it and \
+                         everything else unknown to this server",
                     ),
-                    false => f.write_str(": it has to be gone first"),
+                    false => f.write_str("; it must be removed first"),
                 }
             }
-            Self::Waits(names) => write!(f, "waits for {}", names.join(", ")),
+            Self::Waits(names) => write!(f, "waiting for {}", names.join(", ")),
             Self::Needs { title, reason } => write!(f, "needs {title}: {reason}"),
             Self::Retry { failures: 1, in_ms, error } => {
-                write!(f, "failed, again in {} s: {error}", in_ms.div_ceil(1000))
+                write!(f, "failed, retrying in {} s: {error}", in_ms.div_ceil(1000))
             }
             Self::Retry { failures, in_ms, error } => {
-                write!(f, "failed {failures} times, again in {} s: {error}", in_ms.div_ceil(1000))
+                write!(f, "failed {failures} times, retrying in {} s: {error}", in_ms.div_ceil(1000))
             }
             Self::Refused(reason) => f.write_str(reason),
-            Self::Unknown(reason) => write!(f, "not known: {reason}"),
-            Self::Busy => f.write_str("under way"),
+            Self::Unknown(reason) => write!(f, "unknown: {reason}"),
+            Self::Busy => f.write_str("in progress"),
         }
     }
 }

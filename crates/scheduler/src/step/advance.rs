@@ -73,14 +73,14 @@ impl Look<'_> {
 
     fn waits(&self, replica: &Replica, until: &str) -> String {
         match self.without_engine(replica) {
-            Some(host) => format!("the container engine of {host} to answer"),
+            Some(host) => format!("the container engine on {host} to respond"),
             None => format!("replica {} to be {until}", replica.number),
         }
     }
 
     fn failure(&self, replica: &Replica, why: String) -> String {
         match self.without_engine(replica) {
-            Some(host) => format!("no container engine answers on {host}"),
+            Some(host) => format!("the container engine on {host} is not responding"),
             None => why,
         }
     }
@@ -141,7 +141,7 @@ impl Look<'_> {
                 } else if serving.is_empty() {
                     self.wait_for_end(step, failed, replica.number, &older);
                 } else if self.is_one_starting() {
-                    step.wait(self.service, "the replica before it to be ready".to_owned());
+                    step.wait(self.service, "the previous replica to be ready".to_owned());
                 } else if let Some(until) = opening(self.world, self.hosts, &self.service.id, self.now) {
                     step.look_at(until);
                     step.wait(self.service, "its ports to be open".to_owned());
@@ -218,7 +218,7 @@ impl Look<'_> {
                         Order::StopFirst => self.add(step, failed, number, release, Phase::Preparing),
                     }
                 } else if let Some(other) = awaited {
-                    let what = if other.is_coming() { "ready" } else { "gone from its host" };
+                    let what = if other.is_coming() { "ready" } else { "removed from its host" };
                     step.wait(self.service, format!("replica {} to be {what}", other.number));
                 }
             }
@@ -229,10 +229,12 @@ impl Look<'_> {
     fn wait_for_end(&self, step: &mut Step, failed: &mut Failures, number: u32, there: &[&Replica]) {
         match there.iter().find_map(|it| self.gone(it)) {
             Some(host) => {
-                let why = format!("replica {number} of the release before is on {host}, which is offline");
+                let why = format!("replica {number} of the previous release is on {host}, which is offline");
                 self.fail(step, failed, why);
             }
-            None => step.wait(self.service, format!("replica {number} of the release before to be gone")),
+            None => {
+                step.wait(self.service, format!("replica {number} of the previous release to be removed"))
+            }
         }
     }
 

@@ -104,7 +104,7 @@ fn rolling_back(
     }
     let mut reason = deployment.reason.clone().unwrap_or_default();
     for (name, why) in hindered {
-        reason.push_str(&format!("; {name} is not back as it was: {why}"));
+        reason.push_str(&format!("; {name} was not fully rolled back: {why}"));
     }
     let reason = Some(reason).filter(|it| !it.is_empty());
     step.changes.push(Change::Deployment { state: DeploymentState::RolledBack, reason });
@@ -125,7 +125,7 @@ fn hindrance(
     let first = || {
         let mut needed = release.spec.depends_on.iter().map(|it| it.service.as_str());
         let first = needed.find(|name| hindered.contains_key(name));
-        first.map(|name| format!("it waits for {name}"))
+        first.map(|name| format!("it is waiting for {name}"))
     };
     failed.get(&item.service_id).cloned().or_else(away).or_else(first)
 }
@@ -153,8 +153,8 @@ fn running(world: &ProjectWorld, hosts: &[HostView], failed: &Failures, now: Uni
         let waits = || {
             let of = |until: Option<UnixMillis>, what| until.map(|until| (until, what));
             of(opening(world, hosts, &item.service_id, now), "its ports to be open")
-                .or_else(|| of(leading(world, hosts, item, now), "its ports to lead to it"))
-                .or_else(|| of(closing(world, hosts, item, now), "its networks to be closed"))
+                .or_else(|| of(leading(world, hosts, item, now), "its ports to be routed to it"))
+                .or_else(|| of(closing(world, hosts, item, now), "its networks to be isolated"))
                 .or_else(|| of(stopping(world, hosts, item, now), "its old replicas to stop"))
         };
         if there && let Some((until, what)) = waits() {

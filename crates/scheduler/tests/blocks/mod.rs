@@ -82,8 +82,8 @@ fn when_nothing_is_left_the_deployment_says_what_is_in_the_way() {
     sim.deploy(&[("web", spec("web:1"))]);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
-    let why = "web: no host can take it: h1 has no block of addresses left for the network default in 10.208.0.0/20, \
-               which overlaps with 10.192.0.0/10 of the engine's network corp; h2 is offline";
+    let why = "web: no eligible host: h1 has no free subnet for the network default in 10.208.0.0/20, which \
+         overlaps with 10.192.0.0/10 of the engine's network corp; h2 is offline";
     assert_eq!(sim.reason(), why);
 }
 

@@ -98,7 +98,7 @@ fn a_release_that_does_not_say_what_its_volume_is_gets_no_replica_and_says_why()
     sim.deploy(&[("db", spec("db:1").unknown_volume("data"))]);
     sim.finish();
     assert_eq!((sim.state(), sim.count("db")), (DeploymentState::RolledBack, 0));
-    let why = "db: it names the volume data and does not say what that is: deploy files that do";
+    let why = "db: it references the undefined volume data; deploy files that define it";
     assert_eq!(sim.reason(), why);
 }
 

@@ -40,7 +40,7 @@ impl Access {
             && let Err(error) = store.touch_api_token(token.id, now).await
         {
             // Reading must go on when the disk is full.
-            tracing::debug!(error = &error as &dyn std::error::Error, "the use of a token was not noted");
+            tracing::debug!(error = &error as &dyn std::error::Error, "cannot record token use");
         }
         Ok(access.map(Self::Program))
     }

@@ -19,7 +19,7 @@ pub(crate) async fn run(store: Store) {
             Err(error) => Err(error),
         };
         if let Err(error) = swept {
-            tracing::warn!(error = &error as &dyn std::error::Error, "ended sessions could not be removed");
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot remove expired sessions");
         }
     }
 }

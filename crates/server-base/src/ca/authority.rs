@@ -28,16 +28,16 @@ pub struct Authority {
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
     /// A certificate or key could not be made or read.
-    #[error("the certificate authority cannot be used")]
+    #[error("cannot use the certificate authority")]
     Certificate(#[from] rcgen::Error),
     /// A stored certificate or key makes no sense.
-    #[error("the stored certificate authority is damaged")]
+    #[error("the stored certificate authority is corrupt")]
     Damaged,
     /// TLS does not take the key.
-    #[error("the server's key cannot be used")]
+    #[error("cannot use the server's private key")]
     Key(#[source] rustls::Error),
     /// No randomness.
-    #[error("the system gives no random bytes")]
+    #[error("the system random number generator failed")]
     Random(#[from] std::io::Error),
 }
 

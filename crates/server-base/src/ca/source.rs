@@ -30,7 +30,7 @@ pub struct CertificateFiles {
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
     /// `--tls-cert`.
-    #[error("--tls-cert: {} holds no certificate chain in PEM ({reason})", path.display())]
+    #[error("--tls-cert: no PEM certificate chain in {} ({reason})", path.display())]
     Certificate {
         /// The file.
         path: PathBuf,
@@ -38,7 +38,7 @@ pub enum FilesError {
         reason: String,
     },
     /// `--tls-key`.
-    #[error("--tls-key: {} holds no usable private key in PEM ({reason})", path.display())]
+    #[error("--tls-key: no usable PEM private key in {} ({reason})", path.display())]
     Key {
         /// The file.
         path: PathBuf,
@@ -46,7 +46,8 @@ pub enum FilesError {
         reason: String,
     },
     /// The two do not belong together.
-    #[error("--tls-key: the key in {} does not belong to the certificate in {}", key.display(), certificate.display())]
+    #[error("--tls-key: the key in {} does not match the certificate in {}",
+        key.display(), certificate.display())]
     Mismatch {
         /// The certificate's file.
         certificate: PathBuf,

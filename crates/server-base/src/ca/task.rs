@@ -15,11 +15,11 @@ pub(crate) async fn run(certificates: Arc<CertificateSource>) {
     loop {
         clock.tick().await;
         match certificates.refresh(OffsetDateTime::now_utc()) {
-            Ok(true) => tracing::info!("the server has a new certificate"),
+            Ok(true) => tracing::info!("loaded a new server certificate"),
             Ok(false) => {}
             Err(error) => {
                 let error: &(dyn std::error::Error + 'static) = &*error;
-                tracing::error!(error, "the server's certificate could not be renewed, the old one stays");
+                tracing::error!(error, "cannot renew the server certificate; keeping the current one");
             }
         }
     }

@@ -24,10 +24,10 @@ use crate::tasks::stopped;
 /// looked at as often.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// Follows changes as server-sent events: hints of what to read again.
+/// Streams change notifications as server-sent events; clients refetch what changed.
 #[utoipa::path(get, path = "/events", operation_id = "follow_events", tag = "server",
-    params(("last-event-id" = Option<String>, Header, description = "The last event that was received.")),
-    responses((status = OK, description = "A stream that ends with the session.",
+    params(("last-event-id" = Option<String>, Header, description = "ID of the last event received.")),
+    responses((status = OK, description = "An event stream, closed when the session ends.",
         content_type = "text/event-stream", body = String)))]
 pub(crate) async fn follow(
     State(context): State<Context>,

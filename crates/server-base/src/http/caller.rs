@@ -37,7 +37,7 @@ impl Caller {
         if self.role() >= needed {
             return Ok(());
         }
-        Err(ApiError::forbidden(format!("this needs the role {needed}, yours is {}", self.role())))
+        Err(ApiError::forbidden(format!("this requires the role {needed}; your role is {}", self.role())))
     }
 
     /// The user whose rights these are: the one who is logged in, or the API token's owner.
@@ -68,7 +68,7 @@ impl Caller {
     pub fn session(&self) -> Result<&Session, ApiError> {
         match &self.access {
             Access::Person(session) => Ok(session),
-            Access::Program(_) => Err(ApiError::forbidden("this needs a login, an API token does not do")),
+            Access::Program(_) => Err(ApiError::forbidden("this requires a login session, not an API token")),
         }
     }
 
@@ -77,7 +77,7 @@ impl Caller {
         match &self.access {
             Access::Person(_) => Ok(()),
             Access::Program(_) => Err(ApiError::forbidden(
-                "this needs a login: what opens the API is made by people, so that it cannot outlive a token",
+                "this requires a login session: an API token cannot create credentials that would outlive it",
             )),
         }
     }

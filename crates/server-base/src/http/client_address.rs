@@ -29,7 +29,7 @@ impl TrustedProxies {
     pub fn parse(texts: &[String]) -> Result<Self, String> {
         let networks = texts.iter().map(|text| {
             Network::parse(text)
-                .ok_or_else(|| format!("{text:?} is no address or network, write it as 10.0.0.0/8"))
+                .ok_or_else(|| format!("invalid IP address or CIDR {text:?}; use one like 10.0.0.0/8"))
         });
         networks.collect::<Result<_, _>>().map(Self)
     }

@@ -73,7 +73,7 @@ async fn keyed(context: &Context, request: Request) -> Result<Keyed, ApiError> {
     let body = match tokio::time::timeout(PATIENCE, to_bytes(body, MAX_REQUEST)).await {
         Ok(Ok(body)) => body,
         Ok(Err(_)) => return Err(ApiError::too_large(MAX_REQUEST)),
-        Err(_) => return Err(ApiError::malformed("the body did not come in time")),
+        Err(_) => return Err(ApiError::malformed("timed out reading the request body")),
     };
     let actor = actor_of(caller.user_id(), caller.api_token().map(|token| token.id), caller.role());
     let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
@@ -90,7 +90,7 @@ fn key(headers: &HeaderMap) -> Result<String, ApiError> {
     if !is_good || values.next().is_some() {
         return Err(ApiError::parameter(
             KEY,
-            "idempotency-key must be 1 to 128 visible ASCII characters, once",
+            "idempotency-key must be a single header of 1 to 128 visible ASCII characters",
         ));
     }
     Ok(key.to_owned())
@@ -135,7 +135,7 @@ async fn remember(context: &Context, keyed: KeyedRequest, response: Response) ->
     };
     if kept.is_err() {
         // Why is in the log. The work is done; only a repetition will not know.
-        tracing::warn!("an answer could not be kept for repetitions of its request");
+        tracing::warn!("cannot store the response for idempotent retries");
     }
     Response::from_parts(parts, Body::from(body))
 }
@@ -189,7 +189,7 @@ fn opened(
     let head: Head = serde_json::from_slice(&text[..end]).map_err(|error| ApiError::internal(&error))?;
     if head.cut {
         return Err(ApiError::conflict(
-            "this was done, but the answer was too long to be kept: read the resource",
+            "the request was processed, but its response was too large to replay; fetch the resource",
         ));
     }
     let body = text.get(end + 1..).unwrap_or_default().to_vec();

@@ -24,15 +24,15 @@ pub const BASE: &str = "/api/v1";
     info(
         title = "Muster",
         version = "1",
-        description = "The control plane's API. Times are RFC 3339 in UTC with milliseconds. Every error is a problem \
-            (RFC 9457). Fields are added, never renamed.",
+        description = "The control plane API. Timestamps are RFC 3339 in UTC with milliseconds. Errors \
+             are problem details (RFC 9457). Fields may be added but are never renamed.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     components(schemas(Problem)),
     tags(
-        (name = "access", description = "Who may do what: sessions and enrolment tokens."),
-        (name = "agents", description = "The inventory."),
-        (name = "server", description = "The server itself.")
+        (name = "access", description = "Access control: sessions and enrolment tokens."),
+        (name = "agents", description = "Agent inventory."),
+        (name = "server", description = "Server information.")
     )
 )]
 struct Frame;
@@ -42,9 +42,9 @@ pub fn frame() -> Document {
     let mut document = Frame::openapi();
     let components = document.components.get_or_insert_default();
     let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
-    let bearer = bearer.description(Some("A session's token (muster login) or an API token."));
+    let bearer = bearer.description(Some("A session token (muster login) or an API token."));
     components.add_security_scheme("bearer", SecurityScheme::Http(bearer.build()));
-    let cookie = format!("The console's cookie. A write needs the header {CSRF_HEADER} too.");
+    let cookie = format!("The console's session cookie. Writes also require the {CSRF_HEADER} header.");
     let cookie = ApiKey::Cookie(ApiKeyValue::with_description(COOKIE, &cookie));
     components.add_security_scheme("cookie", SecurityScheme::ApiKey(cookie));
     let either = |name| SecurityRequirement::new::<_, [&str; 0], &str>(name, []);
@@ -65,7 +65,7 @@ pub fn complete(mut document: Document) -> Document {
             }
             let content = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name())));
             let problem = ResponseBuilder::new()
-                .description("What went wrong.")
+                .description("Problem details.")
                 .content(api::problem::CONTENT_TYPE, content.build());
             operation.responses.responses.insert("default".to_owned(), problem.build().into());
         }
@@ -75,7 +75,7 @@ pub fn complete(mut document: Document) -> Document {
 
 fn version() -> Parameter {
     let text = ObjectBuilder::new().schema_type(Type::String);
-    let told = "The ETag of the version that the change is meant for. 412 when there is another one.";
+    let told = "ETag of the version to modify. Returns 412 if the current version differs.";
     ParameterBuilder::new()
         .name("if-match")
         .parameter_in(ParameterIn::Header)
@@ -89,9 +89,7 @@ fn key() -> Parameter {
     ParameterBuilder::new()
         .name(KEY)
         .parameter_in(ParameterIn::Header)
-        .description(Some(
-            "Sent again with the same key within a day, the request gets its first answer again.",
-        ))
+        .description(Some("A retry with the same key within 24 hours returns the original response."))
         .schema(Some(text.build()))
         .build()
 }

@@ -72,7 +72,7 @@ pub async fn gate(
     if wants && !is_read {
         let path = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
         if !versioned.iter().any(|(method, known)| *method == request.method().as_str() && known == path) {
-            let detail = "this has no versions that If-Match could mean: leave the header out";
+            let detail = "this resource is not versioned; remove the If-Match header";
             return ApiError::changed(detail).into_response();
         }
     }

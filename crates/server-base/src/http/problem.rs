@@ -37,19 +37,19 @@ impl ApiError {
 
     /// 401: nobody is logged in.
     pub fn not_logged_in() -> Self {
-        let detail = "log in first: the session is missing, has ended, or was ended";
+        let detail = "log in first: the session is missing, expired or revoked";
         Self::new(StatusCode::UNAUTHORIZED, "not-logged-in", detail.to_owned())
     }
 
     /// 401: no host token, or one that is not good (CONNECT-8).
     pub fn not_a_host() -> Self {
-        let detail = "the host token is missing, unknown, revoked or too old: join the machine again";
+        let detail = "the host token is missing, unknown, revoked or expired; join the machine again";
         Self::new(StatusCode::UNAUTHORIZED, "not-a-host", detail.to_owned())
     }
 
     /// 401: a login that failed.
     pub fn wrong_login() -> Self {
-        let detail = "the user name or the password is wrong";
+        let detail = "incorrect username or password";
         Self::new(StatusCode::UNAUTHORIZED, "wrong-login", detail.to_owned())
     }
 
@@ -57,21 +57,21 @@ impl ApiError {
     /// password that came with the request is wrong.
     pub fn or_wrong_password(self, field: &str) -> Self {
         match self.kind {
-            "wrong-login" => Self::unprocessable(Some(field.to_owned()), "the password is wrong"),
+            "wrong-login" => Self::unprocessable(Some(field.to_owned()), "incorrect password"),
             _ => self,
         }
     }
 
     /// 403: a write with a cookie and without its CSRF token.
     pub fn csrf() -> Self {
-        let detail = "a write with a cookie needs the x-csrf-token header with the session's token";
+        let detail = "cookie-authenticated writes require the session's token in the x-csrf-token header";
         Self::new(StatusCode::FORBIDDEN, "csrf", detail.to_owned())
     }
 
     /// 403: a write that a page of another site sent.
     pub fn foreign() -> Self {
-        let detail = "a write with a cookie comes from the console's own pages: where a proxy changes Host, \
-            start the server with --public-url";
+        let detail = "cookie-authenticated writes must come from the console's origin; if a proxy \
+             rewrites Host, start the server with --public-url";
         Self::new(StatusCode::FORBIDDEN, "csrf", detail.to_owned())
     }
 
@@ -87,7 +87,7 @@ impl ApiError {
 
     /// 405.
     pub fn method_not_allowed() -> Self {
-        let detail = "this resource does not know this method";
+        let detail = "method not allowed for this resource";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "method-not-allowed", detail.to_owned())
     }
 
@@ -103,14 +103,14 @@ impl ApiError {
 
     /// 409: the same request, sent a moment ago, is still being worked on.
     pub fn in_progress() -> Self {
-        let detail = "the same request is being worked on: ask again for its answer".to_owned();
+        let detail = "the same request is still in progress; retry to get its response".to_owned();
         let error = Self::new(StatusCode::CONFLICT, "in-progress", detail);
         Self { retry_after: Some(Duration::from_secs(1)), ..error }
     }
 
     /// 422: an idempotency key that belongs to another request.
     pub fn key_reused() -> Self {
-        let detail = "this idempotency-key was used for another request: take a new one".to_owned();
+        let detail = "this idempotency-key was used for a different request; use a new key".to_owned();
         let error = Self::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency-key-reused", detail);
         Self { field: Some("idempotency-key".to_owned()), ..error }
     }
@@ -122,7 +122,7 @@ impl ApiError {
 
     /// 413.
     pub fn too_large(limit: usize) -> Self {
-        let detail = format!("the body is longer than {limit} bytes");
+        let detail = format!("the request body exceeds {limit} bytes");
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail)
     }
 
@@ -159,8 +159,8 @@ impl ApiError {
 
     /// 500: our fault. The cause is in the log, not in the answer.
     pub fn internal(error: &(dyn std::error::Error + 'static)) -> Self {
-        tracing::error!(error, "a request of the API failed");
-        let detail = "the server failed; its log says why".to_owned();
+        tracing::error!(error, "API request failed");
+        let detail = "internal server error; see the server log".to_owned();
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", detail)
     }
 }
@@ -168,17 +168,18 @@ impl ApiError {
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Cursor => {
-                Self::parameter("cursor", "the cursor does not belong to this list: begin anew")
-            }
+            StoreError::Cursor => Self::parameter(
+                "cursor",
+                "the cursor does not belong to this list; start from the first page",
+            ),
             StoreError::Changed(_) => Self::changed(error.to_string()),
             StoreError::Missing(_) => Self::not_found(error.to_string()),
             StoreError::Exists(_) | StoreError::LastAdmin => Self::conflict(error.to_string()),
             error if error.is_retryable() => {
-                tracing::error!(error = &error as &dyn std::error::Error, "the database does not answer");
-                Self::unavailable(format!("the database does not answer: {error}"), Duration::from_secs(5))
+                tracing::error!(error = &error as &dyn std::error::Error, "the database is not responding");
+                Self::unavailable(format!("the database is not responding: {error}"), Duration::from_secs(5))
             }
-            StoreError::Closed => Self::unavailable("the server is stopping", Duration::from_secs(5)),
+            StoreError::Closed => Self::unavailable("the server is shutting down", Duration::from_secs(5)),
             error => Self::internal(&error),
         }
     }

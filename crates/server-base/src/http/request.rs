@@ -108,7 +108,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             BytesRejection::FailedToBufferBody(FailedToBufferBody::LengthLimitError(_)) => {
                 ApiError::too_large(MAX_BODY)
             }
-            other => ApiError::malformed(format!("the body could not be read: {other}")),
+            other => ApiError::malformed(format!("cannot read the request body: {other}")),
         })?;
         serde_json::from_slice(&bytes).map(Self).map_err(|error| invalid(&error))
     }
@@ -118,7 +118,7 @@ fn invalid(error: &serde_json::Error) -> ApiError {
     let text = error.to_string();
     match error.classify() {
         serde_json::error::Category::Data => ApiError::unprocessable(named_field(&text), text),
-        _ => ApiError::malformed(format!("the body is no JSON: {text}")),
+        _ => ApiError::malformed(format!("invalid JSON body: {text}")),
     }
 }
 
@@ -158,11 +158,11 @@ impl Parameters {
         for (place, (name, _)) in self.0.iter().enumerate() {
             if !known.contains(&name.as_str()) {
                 let name: String = name.chars().take(64).collect();
-                let detail = format!("there is no parameter {name:?}, there are: {}", known.join(", "));
+                let detail = format!("unknown parameter {name:?}; expected one of: {}", known.join(", "));
                 return Err(ApiError::parameter(name, detail));
             }
             if self.0[..place].iter().any(|(earlier, _)| earlier == name) {
-                return Err(ApiError::parameter(name, format!("{name} is given twice")));
+                return Err(ApiError::parameter(name, format!("duplicate parameter {name}")));
             }
         }
         Ok(self)
@@ -190,7 +190,7 @@ impl Parameters {
         let Some(text) = self.get(name) else { return Ok(None) };
         let wrong = || {
             let text: String = text.chars().take(64).collect();
-            ApiError::parameter(name, format!("{name} is {text:?}, it must be {words}"))
+            ApiError::parameter(name, format!("invalid {name} {text:?}; it must be {words}"))
         };
         read(text).map(Some).ok_or_else(wrong)
     }

@@ -68,8 +68,8 @@ pub async fn serve(
                         tracing::warn!(
                             %error,
                             times,
-                            "no descriptor for another connection of the console ({times} times since this was said \
-                             last): raise the limit of open files (ulimit -n)"
+                            "out of file descriptors for console connections ({times} times since last \
+                             logged); raise the open file limit (ulimit -n)"
                         );
                     }
                     tokio::time::sleep(OUT_OF_DESCRIPTORS).await;
@@ -114,7 +114,7 @@ async fn expect_tls(mut stream: TcpStream) -> Option<TcpStream> {
     if !matches!(looked, Ok(Ok(1))) || first[0] == TLS_HANDSHAKE {
         return matches!(looked, Ok(Ok(1))).then_some(stream);
     }
-    let body = "This port speaks HTTPS: write https:// instead of http://\n";
+    let body = "This port serves HTTPS: use https:// instead of http://\n";
     let length = body.len();
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\

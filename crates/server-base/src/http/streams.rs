@@ -34,12 +34,13 @@ impl Streams {
     pub fn open(self: &Arc<Self>, user: &str) -> Result<Stream, ApiError> {
         let mut open = lock(&self.open);
         if open.values().sum::<usize>() >= ALL {
-            return Err(ApiError::unavailable(format!("{ALL} streams are open already"), LATER));
+            return Err(ApiError::unavailable(format!("too many open streams (limit {ALL})"), LATER));
         }
         let own = open.entry(user.to_owned()).or_default();
         if *own >= OF_A_USER {
             let text = format!(
-                "{OF_A_USER} streams of user {user} are open already: close a page or a muster logs -f"
+                "user {user} has too many open streams (limit {OF_A_USER}); close a console tab or stop a \
+                 muster logs -f"
             );
             return Err(ApiError::unavailable(text, LATER));
         }

@@ -22,8 +22,8 @@ pub struct MasterKey {
 pub enum KeyError {
     /// The database was sealed with a key whose file is not there.
     #[error(
-        "the key file {} is missing, but the database holds secrets sealed with key {key_id}: \
-         put the file back, or name it with --key-file",
+        "the key file {} is missing, but the database has secrets encrypted with key {key_id}; restore \
+         the file, or pass it with --key-file",
         path.display()
     )]
     Missing {
@@ -33,7 +33,8 @@ pub enum KeyError {
         key_id: String,
     },
     /// The file holds another key than the database was sealed with.
-    #[error("the key file {} holds key {found}, but the database was sealed with key {wanted}", path.display())]
+    #[error("the key file {} contains key {found}, but the database's secrets are encrypted with key \
+         {wanted}", path.display())]
     Other {
         /// The file.
         path: PathBuf,
@@ -43,19 +44,21 @@ pub enum KeyError {
         wanted: String,
     },
     /// The file is none of ours, or damaged.
-    #[error("the key file {} is damaged or is no key file", path.display())]
+    #[error("the key file {} is corrupt or not a key file", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
     },
     /// It is a directory, or something else that is no file.
-    #[error("the key file {} is no file: name the file itself, such as {}", path.display(), path.join("master.key").display())]
+    #[error("the key file {} is not a file; pass a file path, such as {}",
+        path.display(), path.join("master.key").display())]
     NoFile {
         /// The path.
         path: PathBuf,
     },
     /// Others may read the file.
-    #[error("the key file {} can be read by others (mode {mode:03o}): run chmod 600 on it", path.display())]
+    #[error("the key file {} is readable by other users (mode {mode:03o}); run chmod 600 on it",
+        path.display())]
     Exposed {
         /// The file.
         path: PathBuf,
@@ -223,7 +226,7 @@ mod tests {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let text = MasterKey::load_or_make(dir.path(), None).unwrap_err().to_string();
         assert!(
-            text.contains("is no file") && text.contains("/master.key") && !text.contains("chmod"),
+            text.contains("is not a file") && text.contains("/master.key") && !text.contains("chmod"),
             "{text}"
         );
     }

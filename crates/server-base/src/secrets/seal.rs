@@ -24,7 +24,7 @@ pub struct Sealer {
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
     /// It was sealed with a key that we do not have.
-    #[error("the secret {name} was sealed with key {key_id}, which this server does not have")]
+    #[error("the secret {name} is encrypted with key {key_id}, which this server does not have")]
     OtherKey {
         /// The secret.
         name: String,
@@ -32,10 +32,10 @@ pub enum SealError {
         key_id: String,
     },
     /// It was changed, or belongs to another name.
-    #[error("the secret {0} is damaged")]
+    #[error("the secret {0} is corrupt")]
     Damaged(String),
     /// No randomness.
-    #[error("the system gives no random bytes")]
+    #[error("the system random number generator failed")]
     Random(#[source] std::io::Error),
 }
 

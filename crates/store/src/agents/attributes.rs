@@ -141,11 +141,7 @@ fn write_chunk(
         Some(Ok(chunk)) => chunk,
         Some(Err(())) => {
             // An error here would stop every later write as well.
-            tracing::error!(
-                key,
-                value,
-                "a set of agents in the index of attributes is damaged, it begins anew"
-            );
+            tracing::error!(key, value, "corrupt posting list in the attribute index; resetting it");
             Chunk::empty()
         }
     };

@@ -22,7 +22,7 @@ pub(super) enum Place {
 
 /// Text that is no cursor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the cursor is damaged")]
+#[error("invalid cursor")]
 pub struct InvalidCursor;
 
 impl fmt::Display for Cursor {

@@ -162,7 +162,7 @@ fn compare(value: ValueRef<'_>, place: &Place) -> Result<Ordering, StoreError> {
     match (value, place) {
         (ValueRef::Text(text), Place::Text(place)) => Ok(text.cmp(place.as_bytes())),
         (ValueRef::Integer(number), Place::Number(place)) => Ok(number.cmp(place)),
-        _ => Err(StoreError::Corrupt("place in a list")),
+        _ => Err(StoreError::Corrupt("list position")),
     }
 }
 
@@ -170,7 +170,7 @@ fn owned(value: ValueRef<'_>) -> Result<Place, StoreError> {
     match value {
         ValueRef::Text(text) => Ok(Place::Text(String::from_utf8_lossy(text).into_owned())),
         ValueRef::Integer(number) => Ok(Place::Number(number)),
-        _ => Err(StoreError::Corrupt("place in a list")),
+        _ => Err(StoreError::Corrupt("list position")),
     }
 }
 

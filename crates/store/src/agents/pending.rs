@@ -50,7 +50,7 @@ impl Pending {
             })
             .optional()?;
         let Some(from) = from else { return Ok(Self::default()) };
-        let from = from.parse().map_err(|_| StoreError::Corrupt("mark of the index"))?;
+        let from = from.parse().map_err(|_| StoreError::Corrupt("index watermark"))?;
         Ok(Self { unindexed: Some((from, Instant::now())), is_lost: true, ..Self::default() })
     }
 

@@ -40,11 +40,11 @@ impl Chunk {
         for member in members {
             let member = i64::from(u16::from_le_bytes(*member));
             if member >= CHUNK {
-                return Err(StoreError::Corrupt("set of agents"));
+                return Err(StoreError::Corrupt("posting list"));
             }
             chunk.insert(member);
         }
-        if rest.is_empty() { Ok(chunk) } else { Err(StoreError::Corrupt("set of agents")) }
+        if rest.is_empty() { Ok(chunk) } else { Err(StoreError::Corrupt("posting list")) }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -128,7 +128,7 @@ fn sharing(db: &mut Db<'_>, agent: &Candidate, older: bool) -> Result<Vec<i64>, 
         let mut rows = select.get()?.query((key, value, chunk_of(agent.id)))?;
         let mut set = IdSet::default();
         while let Some(row) = rows.next()? {
-            let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("set of agents"))?;
+            let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("posting list"))?;
             set.add(row.get(0)?, Chunk::decode(bytes)?);
         }
         let wanted = |id: &i64| if older { *id < agent.id } else { *id > agent.id };

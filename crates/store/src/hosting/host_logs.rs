@@ -88,6 +88,6 @@ fn dropped(at: u64, count: u64) -> HostLogLine {
         source: HostLogSource::Agent,
         replica_id: None,
         release_id: None,
-        text: format!("{count} lines were dropped: they came too fast"),
+        text: format!("{count} lines dropped: log rate too high"),
     }
 }

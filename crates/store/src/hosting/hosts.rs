@@ -234,7 +234,7 @@ pub(super) fn host(row: &Row<'_>) -> Result<Host, StoreError> {
         labels: json::read(row, 6, "label")?,
         facts: json::read(row, 7, "fact")?,
         agent_version: row.get(8)?,
-        mode: HostMode::of(&mode).ok_or(StoreError::Corrupt("mode of a host"))?,
+        mode: HostMode::of(&mode).ok_or(StoreError::Corrupt("host mode"))?,
         allowed_paths: json::read(row, 10, "path")?,
         adopting: row.get(11)?,
         generation: unsigned(row.get(12)?),

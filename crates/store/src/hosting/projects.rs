@@ -281,11 +281,11 @@ fn replica(row: &Row<'_>) -> Result<Replica, StoreError> {
         release_id: json::parsed(row, 2, "release id")?,
         host_id: json::parsed(row, 3, "host id")?,
         number: row.get(4)?,
-        phase: Phase::of(&phase).ok_or(StoreError::Corrupt("phase of a replica"))?,
+        phase: Phase::of(&phase).ok_or(StoreError::Corrupt("replica phase"))?,
         phase_since: millis(row, 6)?,
         addresses: addresses.into_iter().map(address).collect(),
         created_at: millis(row, 8)?,
-        report: json::maybe(row, 9, "report of a replica")?,
+        report: json::maybe(row, 9, "replica report")?,
         reported_since: optional_millis(row, 10)?,
     })
 }
@@ -316,7 +316,7 @@ fn deployment(row: &Row<'_>) -> Result<Deployment, StoreError> {
     Ok(Deployment {
         id: DeploymentId(row.get(0)?),
         project_id: json::parsed(row, 1, "project id")?,
-        state: DeploymentState::of(&state).ok_or(StoreError::Corrupt("state of a deployment"))?,
+        state: DeploymentState::of(&state).ok_or(StoreError::Corrupt("deployment state"))?,
         reason: row.get(3)?,
         items: Vec::new(),
         created_by: row.get(4)?,
@@ -332,7 +332,7 @@ fn item(row: &Row<'_>) -> Result<DeploymentItem, StoreError> {
         "waiting" => ItemOutcome::Waiting,
         "done" => ItemOutcome::Done,
         "failed" => ItemOutcome::Failed(row.get::<_, Option<String>>(4)?.unwrap_or_default()),
-        _ => return Err(StoreError::Corrupt("outcome of a deployment")),
+        _ => return Err(StoreError::Corrupt("deployment outcome")),
     };
     Ok(DeploymentItem {
         service_id: json::parsed(row, 0, "service id")?,

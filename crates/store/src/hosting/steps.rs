@@ -88,7 +88,7 @@ impl Store {
             )?;
             let mut projects = BTreeSet::new();
             for Reported { report, since } in &reports {
-                let text = json::text(report, "report of a replica")?;
+                let text = json::text(report, "replica report")?;
                 let row = (report.replica_id.as_str(), host.as_str(), text, since.0);
                 projects.extend(json::first(&mut update, row, |row| json::parsed(row, 0, "project id"))?);
             }
@@ -144,7 +144,7 @@ impl Store {
             let sql = "SELECT id, phase FROM replica WHERE host_id = ?1";
             let row = |row: &rusqlite::Row<'_>| {
                 let phase: String = row.get(1)?;
-                let phase = Phase::of(&phase).ok_or(StoreError::Corrupt("phase of a replica"))?;
+                let phase = Phase::of(&phase).ok_or(StoreError::Corrupt("replica phase"))?;
                 Ok((json::parsed(row, 0, "replica id")?, phase))
             };
             json::rows(&mut reader.conn.prepare_cached(sql)?, [host.as_str()], row)

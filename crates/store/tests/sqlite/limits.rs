@@ -20,7 +20,7 @@ async fn a_full_database_says_so_keeps_what_it_has_and_works_again_with_room() {
     };
     let error = store.write_agents(vec![big(0, 1 << 20)]).await.unwrap_err();
     assert!(matches!(error, StoreError::Full(_)) && error.is_retryable());
-    assert_eq!(error.to_string(), "the disk that holds the database is full");
+    assert_eq!(error.to_string(), "the database disk is full");
     assert_eq!(store.get_agent(uid(0)).await.unwrap().unwrap().summary.health_status, "new");
     store.write_agents(vec![big(0, 1000)]).await.unwrap();
     assert_eq!(store.get_agent(uid(0)).await.unwrap().unwrap().summary.health_status, "big");

@@ -100,8 +100,8 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, this build knows schemas up to 8: run muster 7.1.0 or newer, or go back \
-             to the copy made before the upgrade: /b/old.db",
+            "the database {} has schema 99, but this build supports up to 8; run muster 7.1.0 or newer, \
+             or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )
     );
@@ -119,7 +119,7 @@ fn a_file_that_is_not_ours_is_refused_and_left_as_it_is() {
     std::fs::remove_file(&path).unwrap();
     raw(directory.path()).execute_batch("CREATE TABLE cats (name TEXT)").unwrap();
     let error = refused();
-    assert!(error.to_string().contains("it belongs to another program"), "{error}");
+    assert!(error.to_string().contains("it belongs to another application"), "{error}");
 }
 
 #[test]

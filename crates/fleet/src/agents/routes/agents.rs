@@ -55,7 +55,8 @@ fn query(parameters: Parameters) -> Result<AgentQuery, ApiError> {
             .parse("replaced", "true or false", |text| text.parse().ok())?
             .unwrap_or(false),
         sort: parameters.parse("sort", &sort_words(), AgentSort::parse)?.unwrap_or(defaults.sort),
-        cursor: parameters.parse("cursor", "the next_cursor of the page before", |text| text.parse().ok())?,
+        cursor: parameters
+            .parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?,
         limit: parameters.parse("limit", "a number from 1 to 500", limit)?.unwrap_or(defaults.limit),
         ..defaults
     })
@@ -76,17 +77,17 @@ pub(super) fn config_state_words() -> String {
 
 pub(super) fn sort_words() -> String {
     let words = SortKey::ALL.map(SortKey::as_str).join(", ");
-    format!("one of {words}, with - before it for the reverse")
+    format!("one of {words}, prefixed with - to reverse the order")
 }
 
 fn limit(text: &str) -> Option<u32> {
     text.parse().ok().filter(|limit| (1..=AgentQuery::MAX_LIMIT).contains(limit))
 }
 
-/// Lists the keys of attributes and labels that agents have: what a selector can name.
+/// Lists the attribute and label keys available to selectors.
 #[utoipa::path(get, path = "/agents/attribute-keys", operation_id = "list_attribute_keys", tag = "agents",
     params(AttributeKeyQuery),
-    responses((status = OK, description = "The keys, in their order.", body = AttributeKeys)))]
+    responses((status = OK, description = "The keys, sorted.", body = AttributeKeys)))]
 pub(super) async fn attribute_keys(
     State(context): State<Context>,
     _: Caller,
@@ -115,10 +116,10 @@ pub(super) async fn show(
     agent.map(Json).ok_or_else(|| unknown(uid))
 }
 
-/// Forgets an agent that is not connected. For operators.
+/// Removes a disconnected agent. Requires the operator role.
 #[utoipa::path(delete, path = "/agents/{uid}", operation_id = "forget_agent", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
-    responses((status = NO_CONTENT, description = "It is gone; when it comes back, it must enrol.")))]
+    responses((status = NO_CONTENT, description = "Removed. The agent must enrol again if it reconnects.")))]
 pub(super) async fn forget(
     State(context): State<Context>,
     caller: Caller,
@@ -129,11 +130,11 @@ pub(super) async fn forget(
     match context.fleet.forget(uid, caller.entry("agent.forget", format!("agent/{uid}"))).await? {
         Forgotten::Done => {
             context.configs.forget_labels(&[uid]).await;
-            tracing::info!(agent = %uid, user = %caller.name(), "agent {uid} was forgotten");
+            tracing::info!(agent = %uid, user = %caller.name(), "agent {uid} removed");
             Ok(StatusCode::NO_CONTENT)
         }
         Forgotten::Connected => Err(ApiError::conflict(
-            "the agent is connected and would only come back: stop it first, or revoke its token",
+            "the agent is connected and would enrol again; stop it first, or revoke its token",
         )),
         Forgotten::Unknown => Err(unknown(uid)),
     }

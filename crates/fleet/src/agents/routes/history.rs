@@ -15,10 +15,10 @@ use super::agents::unknown;
 use crate::context::Context;
 use crate::context::instance_uid;
 
-/// Shows what happened to an agent and why, the newest first.
+/// Shows an agent's event timeline, newest first.
 #[utoipa::path(get, path = "/agents/{uid}/timeline", operation_id = "show_timeline", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
-    responses((status = OK, description = "The turns that are known.", body = Timeline)))]
+    responses((status = OK, description = "The recorded timeline events.", body = Timeline)))]
 pub(super) async fn timeline(
     State(context): State<Context>,
     _: Caller,
@@ -28,11 +28,11 @@ pub(super) async fn timeline(
     context.fleet.timeline(uid).await?.map(Json).ok_or_else(|| unknown(uid))
 }
 
-/// Shows an agent's last messages, both ways. For operators. They are kept only while somebody asks: the first answer is
-/// empty.
+/// Shows an agent's recent messages in both directions. Requires the operator role. Messages are captured
+/// only while being polled, so the first response is empty.
 #[utoipa::path(get, path = "/agents/{uid}/messages", operation_id = "show_messages", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
-    responses((status = OK, description = "The messages since somebody watches.", body = Messages)))]
+    responses((status = OK, description = "The messages captured since watching started.", body = Messages)))]
 pub(super) async fn messages(
     State(context): State<Context>,
     caller: Caller,
@@ -46,6 +46,6 @@ pub(super) async fn messages(
     let look = context.server.handler().watched.look(uid, clock::now());
     let wait = Duration::from_secs(60);
     let look =
-        look.ok_or_else(|| ApiError::unavailable("as many agents are watched at once as may be", wait))?;
+        look.ok_or_else(|| ApiError::unavailable("too many agents are being watched at once", wait))?;
     Ok(Json(crate::agents::messages(look, &context.configs.plan().secrets.scrubber)))
 }

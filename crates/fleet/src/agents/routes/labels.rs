@@ -37,11 +37,11 @@ pub(super) async fn show(
     Ok(Tagged(label::version(&labels), Json(Labels { labels })))
 }
 
-/// Replaces the labels of an agent. For operators.
+/// Replaces the labels of an agent. Requires the operator role.
 #[utoipa::path(put, path = "/agents/{uid}/labels", operation_id = "set_labels", tag = "agents",
     request_body = Labels,
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
-    responses((status = OK, description = "The labels as they are now.", body = Labels)))]
+    responses((status = OK, description = "The updated labels.", body = Labels)))]
 pub(super) async fn replace(
     State(context): State<Context>,
     caller: Caller,
@@ -60,10 +60,10 @@ pub(super) async fn replace(
     Ok(Tagged(label::version(&labels), Json(Labels { labels })))
 }
 
-/// Sets and removes labels of many agents. For operators.
+/// Sets and removes labels of many agents. Requires the operator role.
 #[utoipa::path(post, path = "/labels", operation_id = "change_labels", tag = "agents",
     request_body = LabelChange,
-    responses((status = OK, description = "How many agents were meant and changed.", body = LabelOutcome)))]
+    responses((status = OK, description = "The number of agents matched and changed.", body = LabelOutcome)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
@@ -76,7 +76,7 @@ pub(super) async fn change(
     let LabelChange { selector, agents, set, remove } = body;
     let change = model::LabelChange::try_new(set, remove).map_err(|error| invalid("set", &error))?;
     if change.is_empty() {
-        return Err(ApiError::unprocessable(Some("set".to_owned()), "say which labels to set or to remove"));
+        return Err(ApiError::unprocessable(Some("set".to_owned()), "specify labels to set or remove"));
     }
     let entry = caller.entry("label.change", "agents").with(None, Some(told));
     let report = carry_out(&context, target(selector, agents)?, change, entry).await?;
@@ -109,10 +109,10 @@ fn target(selector: Option<String>, agents: Option<Vec<String>>) -> Result<Label
             uids.map(LabelTarget::Agents).map_err(|error| wrong("agents", error.to_string()))
         }
         (None, Some(_)) => {
-            Err(wrong("agents", format!("name at most {MAX_NAMED} agents, or give a selector")))
+            Err(wrong("agents", format!("specify at most {MAX_NAMED} agents, or use a selector")))
         }
         (Some(_), Some(_)) | (None, None) => {
-            Err(wrong("selector", "give either a selector, which may be empty, or agents".to_owned()))
+            Err(wrong("selector", "specify either a selector (which may be empty) or agents".to_owned()))
         }
     }
 }

@@ -14,9 +14,9 @@ use crate::configs::FailureGroup;
 use crate::configs::routes::config_json;
 use crate::context::Context;
 
-/// Shows the server and its fleet in a few figures.
+/// Shows a summary of the server and its fleet.
 #[utoipa::path(get, path = "/overview", operation_id = "show_overview", tag = "server",
-    responses((status = OK, description = "The figures.", body = Overview)))]
+    responses((status = OK, description = "The summary counts.", body = Overview)))]
 pub(super) async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Overview>, ApiError> {
     let About {
         version,

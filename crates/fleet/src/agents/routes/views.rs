@@ -23,13 +23,13 @@ const MAX_QUERY: usize = 8192;
 
 /// Lists saved views.
 #[utoipa::path(get, path = "/views", operation_id = "list_views", tag = "agents",
-    responses((status = OK, description = "Every view, by name.", body = ViewList)))]
+    responses((status = OK, description = "All views, sorted by name.", body = ViewList)))]
 pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ViewList>, ApiError> {
     let views = context.store.views().await?;
     Ok(Json(ViewList { items: views.into_iter().map(view).collect() }))
 }
 
-/// Saves a view. For operators.
+/// Saves a view. Requires the operator role.
 #[utoipa::path(post, path = "/views", operation_id = "create_view", tag = "agents", request_body = NewView,
     responses((status = CREATED, description = "The view.", body = View)))]
 pub(super) async fn create(
@@ -43,24 +43,24 @@ pub(super) async fn create(
     let new = store::NewView { name, query, created_by: caller.name(), created_at: clock::now() };
     match context.store.create_view(new, caller.entry("view.create", "view")).await? {
         ViewAdded::View(row) => Ok((StatusCode::CREATED, Json(view(row)))),
-        ViewAdded::NameTaken => Err(ApiError::conflict("there is a view of this name: remove it first")),
-        ViewAdded::Full => {
-            Err(ApiError::conflict("there are as many views as there may be: remove some first"))
+        ViewAdded::NameTaken => {
+            Err(ApiError::conflict("a view with this name already exists; remove it first"))
         }
+        ViewAdded::Full => Err(ApiError::conflict("too many saved views; remove some first")),
     }
 }
 
-/// Removes a view. For operators.
+/// Removes a view. Requires the operator role.
 #[utoipa::path(delete, path = "/views/{id}", operation_id = "delete_view", tag = "agents",
     params(("id" = String, Path, description = "The view's id.")),
-    responses((status = NO_CONTENT, description = "It is gone.")))]
+    responses((status = NO_CONTENT, description = "Deleted.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a view is a number"))?;
+    let number = id.parse().map_err(|_| ApiError::parameter("id", "the view ID must be a number"))?;
     match context.store.delete_view(number, caller.entry("view.delete", "view")).await? {
         Some(_) => Ok(StatusCode::NO_CONTENT),
         None => Err(ApiError::not_found(format!("there is no view {number}"))),
@@ -101,12 +101,13 @@ fn checked(query: &ViewQuery) -> Result<String, ApiError> {
     let is_column =
         |name: &String| (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
     if columns.len() > MAX_COLUMNS || !columns.iter().all(is_column) {
-        let detail = format!("are at most {MAX_COLUMNS}, each of 1 to 64 visible ASCII characters");
+        let detail =
+            format!("must have at most {MAX_COLUMNS} entries of 1 to 64 visible ASCII characters each");
         return Err(wrong("columns", detail));
     }
     let text = serde_json::to_string(query).map_err(|error| ApiError::internal(&error))?;
     if text.len() > MAX_QUERY {
-        let detail = format!("a query has at most {MAX_QUERY} bytes");
+        let detail = format!("a query must be at most {MAX_QUERY} bytes");
         return Err(ApiError::unprocessable(Some("query".to_owned()), detail));
     }
     Ok(text)

@@ -34,8 +34,8 @@ impl Rollouts {
             self.faults.get(&uid).cloned().or_else(|| live(uid))
         });
         let text = said.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
-            FaultKind::HealthLost => "it was healthy before, and is not any more".to_owned(),
-            FaultKind::Failed => "it could not apply it, and gave no reason".to_owned(),
+            FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
+            FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
             _ => self.no_answer(assignment.id, fault.agent),
         });
         let state = AssignmentState::Paused;
@@ -58,7 +58,7 @@ impl Rollouts {
             more => format!(" and {more} more"),
         };
         Ok(format!(
-            "nobody of batch {} has applied it, and its agents left before they answered: {}{more}",
+            "no agent in batch {} applied the configuration; they disconnected before responding: {}{more}",
             assignment.batches,
             names.join(", ")
         ))
@@ -67,7 +67,7 @@ impl Rollouts {
     fn no_answer(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
         let rollout = self.running.get(&id).map(|(_, rollout)| rollout).zip(agent);
         let patience = rollout.map_or(ANSWER_WITHIN, |(rollout, agent)| rollout.patience(agent));
-        format!("it gave no answer within {} minutes", patience.as_secs() / 60)
+        format!("it did not respond within {} minutes", patience.as_secs() / 60)
     }
 }
 

@@ -23,10 +23,10 @@ use super::configs::unknown as unknown_config;
 use crate::configs::{NewRollout, Plan};
 use crate::context::Context;
 
-/// Lists assignments, those that win first.
+/// Lists assignments, highest priority first.
 #[utoipa::path(get, path = "/assignments", operation_id = "list_assignments", tag = "assignments",
     params(AssignmentQuery),
-    responses((status = OK, description = "A page of them.", body = AssignmentStatusPage)))]
+    responses((status = OK, description = "A page of results.", body = AssignmentStatusPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
@@ -35,7 +35,8 @@ pub(super) async fn list(
     let parameters = parameters.only(&["config", "state", "limit", "cursor"])?;
     let state: Option<AssignmentState> =
         parameters.parse("state", "rolling, paused, done, aborted or clearing", |text| text.parse().ok())?;
-    let after = parameters.parse("cursor", "the next_cursor of the page before", |text| text.parse().ok())?;
+    let after =
+        parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
     let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
     let plan = context.configs.plan();
     let is_of = |one: &&Assignment| {
@@ -53,10 +54,10 @@ pub(super) async fn list(
     Ok(Json(AssignmentStatusPage { items, next_cursor, total: total as u64 }))
 }
 
-/// Assigns a revision to the agents of a selector: a rollout begins. For operators.
+/// Assigns a revision to agents matching a selector and starts a rollout. Requires the operator role.
 #[utoipa::path(post, path = "/assignments", operation_id = "create_assignment", tag = "assignments",
     request_body = NewAssignment,
-    responses((status = CREATED, description = "The rollout is under way.", body = AssignmentJson)))]
+    responses((status = CREATED, description = "The rollout has started.", body = AssignmentJson)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
@@ -82,7 +83,7 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Tagged(made.version, Json(json))).into_response())
 }
 
-/// Shows an assignment and how far its agents are.
+/// Shows an assignment and its rollout progress.
 #[utoipa::path(get, path = "/assignments/{id}", operation_id = "show_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")),
     responses((status = OK, description = "The assignment.", body = AssignmentJson)))]
@@ -96,10 +97,10 @@ pub(super) async fn show(
     answer(&context, found.clone()).await
 }
 
-/// Changes to whom an assignment applies, or how large its batches are. For operators.
+/// Updates an assignment's selector, priority or batch size. Requires the operator role.
 #[utoipa::path(patch, path = "/assignments/{id}", operation_id = "change_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")), request_body = AssignmentPatch,
-    responses((status = OK, description = "The assignment as it is now.", body = AssignmentJson)))]
+    responses((status = OK, description = "The updated assignment.", body = AssignmentJson)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
@@ -123,11 +124,11 @@ pub(super) async fn change(
     answer(&context, changed).await
 }
 
-/// Brings an assignment to another revision; an older one rolls back, the same one retries. For operators.
+/// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/revision", operation_id = "set_assignment_revision",
     tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
     request_body = SetRevision,
-    responses((status = OK, description = "The rollout is under way.", body = AssignmentJson)))]
+    responses((status = OK, description = "The rollout has started.", body = AssignmentJson)))]
 pub(super) async fn set_revision(
     State(context): State<Context>,
     caller: Caller,
@@ -150,11 +151,12 @@ pub(super) async fn set_revision(
     answer(&context, changed).await
 }
 
-/// Takes an assignment away: its agents run on, or with `clear` get the empty configuration first. For operators.
+/// Deletes an assignment. Its agents keep their configuration, or with `clear` get an empty one first.
+/// Requires the operator role.
 #[utoipa::path(delete, path = "/assignments/{id}", operation_id = "delete_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id."), DeleteAssignment),
-    responses((status = NO_CONTENT, description = "It is gone."),
-        (status = ACCEPTED, description = "Its agents are being cleared; it goes when they are.")))]
+    responses((status = NO_CONTENT, description = "Deleted."),
+        (status = ACCEPTED, description = "The assignment is deleted once its agents are cleared.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
@@ -200,8 +202,7 @@ pub(super) fn find<'p>(plan: &'p Plan, id: &str) -> Result<&'p Assignment, ApiEr
 }
 
 pub(super) fn assignment_id(text: &str) -> Result<AssignmentId, ApiError> {
-    let number =
-        text.parse().map_err(|_| ApiError::parameter("id", "the id of an assignment is a number"))?;
+    let number = text.parse().map_err(|_| ApiError::parameter("id", "the assignment ID must be a number"))?;
     Ok(AssignmentId(number))
 }
 
@@ -216,7 +217,7 @@ pub(super) fn percent(percent: Option<u32>) -> Result<Option<u8>, ApiError> {
         Ok(percent @ 1..=100) => Ok(Some(percent)),
         _ => Err(ApiError::unprocessable(
             Some("batch_percent".to_owned()),
-            "a batch has 1 to 100 percent of the agents",
+            "the batch size must be 1 to 100 percent",
         )),
     }
 }

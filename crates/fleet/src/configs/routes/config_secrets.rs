@@ -30,7 +30,8 @@ pub(super) async fn list(
     Ok(Json(ConfigSecretList { items }))
 }
 
-/// Sets a secret to at most 64 KiB of UTF-8 text. All agents that use it are offered the new value at once. For operators.
+/// Sets a secret to at most 64 KiB of UTF-8 text. All agents that use it are offered the new value at
+/// once. Requires the operator role.
 #[utoipa::path(put, path = "/config-secrets/{name}", operation_id = "set_config_secret", tag = "configs",
     params(("name" = String, Path, description = "The secret's name.")), request_body = SetSecret,
     responses((status = OK, description = "The secret, without its value.", body = ConfigSecret)))]
@@ -56,10 +57,10 @@ pub(super) async fn set(
     Ok(Json(json(&row, users)))
 }
 
-/// Removes a secret that no configuration uses. For operators.
+/// Removes a secret that no configuration uses. Requires the operator role.
 #[utoipa::path(delete, path = "/config-secrets/{name}", operation_id = "remove_config_secret", tag = "configs",
     params(("name" = String, Path, description = "The secret's name.")),
-    responses((status = NO_CONTENT, description = "It can no longer be referenced.")))]
+    responses((status = NO_CONTENT, description = "Deleted. The secret can no longer be referenced.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,

@@ -32,7 +32,7 @@ const MAX_TEXT: usize = 1000;
 
 /// Lists configurations.
 #[utoipa::path(get, path = "/configs", operation_id = "list_configs", tag = "configs", params(ConfigQuery),
-    responses((status = OK, description = "A page of them, by name.", body = ConfigPage)))]
+    responses((status = OK, description = "A page of configurations, sorted by name.", body = ConfigPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
@@ -49,9 +49,9 @@ pub(super) async fn list(
     }))
 }
 
-/// Makes a configuration with its first revision. For operators.
+/// Creates a configuration with its first revision. Requires the operator role.
 #[utoipa::path(post, path = "/configs", operation_id = "create_config", tag = "configs", request_body = NewConfig,
-    responses((status = CREATED, description = "It is there.", body = ConfigDetail)))]
+    responses((status = CREATED, description = "Created.", body = ConfigDetail)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
@@ -63,10 +63,10 @@ pub(super) async fn create(
     made(&context, &caller, "config.create", name, description, message, files).await
 }
 
-/// Makes a configuration of what an agent runs. For operators.
+/// Imports an agent's effective configuration. Requires the operator role.
 #[utoipa::path(post, path = "/configs/import", operation_id = "import_config", tag = "configs",
     request_body = ConfigImport,
-    responses((status = CREATED, description = "It is there.", body = ConfigDetail)))]
+    responses((status = CREATED, description = "Created.", body = ConfigDetail)))]
 pub(super) async fn import(
     State(context): State<Context>,
     caller: Caller,
@@ -95,7 +95,7 @@ pub(super) async fn import(
     let mut taken = Vec::new();
     for (name, file) in files {
         let Ok(body) = text(file.body) else {
-            return Err(ApiError::conflict(format!("the agent's file {name:?} is no text")));
+            return Err(ApiError::conflict(format!("the agent's file {name:?} is not text")));
         };
         let content_type = (!file.content_type.is_empty()).then_some(file.content_type);
         taken.push(NewFile { name, content_type, body });
@@ -139,10 +139,10 @@ pub(super) async fn show(
     Ok(Tagged(row.version, Json(detail)).into_response())
 }
 
-/// Describes a configuration anew. For operators.
+/// Updates a configuration's description. Requires the operator role.
 #[utoipa::path(patch, path = "/configs/{name}", operation_id = "change_config", tag = "configs",
     params(("name" = String, Path, description = "The configuration's name.")), request_body = ConfigPatch,
-    responses((status = OK, description = "The configuration as it is now.", body = ConfigDetail)))]
+    responses((status = OK, description = "The updated configuration.", body = ConfigDetail)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
@@ -160,10 +160,10 @@ pub(super) async fn change(
     Ok(Tagged(row.version, Json(config_json::detail(&row, &files))).into_response())
 }
 
-/// Removes a configuration that is not in use, with all its revisions. For operators.
+/// Removes a configuration that is not in use, with all its revisions. Requires the operator role.
 #[utoipa::path(delete, path = "/configs/{name}", operation_id = "delete_config", tag = "configs",
     params(("name" = String, Path, description = "The configuration's name.")),
-    responses((status = NO_CONTENT, description = "It is gone.")))]
+    responses((status = NO_CONTENT, description = "Deleted.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
@@ -177,11 +177,11 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Lists the revisions of a configuration, the newest first.
+/// Lists the revisions of a configuration, newest first.
 #[utoipa::path(get, path = "/configs/{name}/revisions", operation_id = "list_revisions", tag = "configs",
     params(("name" = String, Path, description = "The configuration's name."),
-        ("before" = Option<u32>, Query, description = "Only revisions with smaller numbers."),
-        ("limit" = Option<u32>, Query, description = "1 to 500, 100 when absent.")),
+        ("before" = Option<u32>, Query, description = "Only revisions before this number."),
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 500. Default: 100.")),
     responses((status = OK, description = "Revisions.", body = RevisionList)))]
 pub(super) async fn revisions(
     State(context): State<Context>,
@@ -190,17 +190,18 @@ pub(super) async fn revisions(
     parameters: Parameters,
 ) -> Result<Json<RevisionList>, ApiError> {
     let parameters = parameters.only(&["before", "limit"])?;
-    let before = parameters.parse("before", "the number of a revision", |text| text.parse().ok())?;
+    let before = parameters.parse("before", "a revision number", |text| text.parse().ok())?;
     let row = find(&context, &name).await?;
     let history = context.store.revisions(row.id, before, parameters.limit()?).await?;
     Ok(Json(RevisionList { items: history.into_iter().map(config_json::history).collect() }))
 }
 
-/// Adds a revision. For operators.
+/// Adds a revision. Requires the operator role.
 #[utoipa::path(post, path = "/configs/{name}/revisions", operation_id = "create_revision", tag = "configs",
     params(("name" = String, Path, description = "The configuration's name.")), request_body = NewRevision,
     responses((status = CREATED, description = "The revision.", body = Revision),
-        (status = OK, description = "The last revision has the same files; none was made.", body = Revision)))]
+        (status = OK, description = "The latest revision has the same files; none was created.",
+            body = Revision)))]
 pub(super) async fn add_revision(
     State(context): State<Context>,
     caller: Caller,
@@ -224,7 +225,8 @@ pub(super) async fn add_revision(
         Added::Outdated(latest) => {
             let number = latest.number;
             return Err(ApiError::outdated(format!(
-                "revision {number} of {name} was made meanwhile by {}; look at it, then base yours on it",
+                "revision {number} of {name} was created concurrently by {}; review it and base your \
+                 change on it",
                 latest.author
             )));
         }
@@ -250,10 +252,10 @@ pub(super) async fn show_revision(
     Ok(Json(revision))
 }
 
-/// Tells two revisions apart.
+/// Compares two revisions.
 #[utoipa::path(get, path = "/configs/{name}/diff", operation_id = "diff_config", tag = "configs",
     params(("name" = String, Path, description = "The configuration's name."), DiffQuery),
-    responses((status = OK, description = "What differs, secrets masked.", body = Diff)))]
+    responses((status = OK, description = "The diff, with secrets masked.", body = Diff)))]
 pub(super) async fn diff_revisions(
     State(context): State<Context>,
     _: Caller,
@@ -261,7 +263,7 @@ pub(super) async fn diff_revisions(
     parameters: Parameters,
 ) -> Result<Json<Diff>, ApiError> {
     let parameters = parameters.only(&["from", "to"])?;
-    let number = |which| parameters.parse(which, "the number of a revision", |text| text.parse::<u32>().ok());
+    let number = |which| parameters.parse(which, "a revision number", |text| text.parse::<u32>().ok());
     let row = find(&context, &name).await?;
     let to = number("to")?.unwrap_or(row.latest.number);
     let from = number("from")?.unwrap_or_else(|| to.saturating_sub(1).max(1));
@@ -301,11 +303,11 @@ fn done(changed: Changed<ConfigRow>, name: &str) -> Result<ConfigRow, ApiError> 
     match changed {
         Changed::Done(row) => Ok(row),
         Changed::Meanwhile => {
-            Err(ApiError::changed("the configuration was changed meanwhile, read it again"))
+            Err(ApiError::changed("the configuration was modified concurrently; reload it and retry"))
         }
         Changed::Unknown => Err(unknown(name)),
         Changed::InUse(uses) => Err(ApiError::conflict(format!(
-            "{uses} assignments or overrides use the configuration: remove them first"
+            "the configuration is used by {uses} assignments or overrides; remove them first"
         ))),
     }
 }
@@ -332,7 +334,8 @@ pub(super) fn config_name(name: String) -> Result<String, ApiError> {
         true => Ok(name),
         false => Err(ApiError::unprocessable(
             Some("name".to_owned()),
-            "a name has 1 to 63 lower-case letters, digits, '.', '_' and '-', and begins with a letter or digit",
+            "a name must be 1 to 63 lowercase letters, digits, '.', '_' or '-', starting with a letter or \
+             digit",
         )),
     }
 }
@@ -342,7 +345,7 @@ fn text(context: &Context, field: &'static str, text: Option<String>) -> Result<
     let text = text.unwrap_or_default().trim().to_owned();
     let is_odd = |c: char| model::name::is_unseen(c) && c != '\n';
     if text.chars().count() > MAX_TEXT || text.chars().any(is_odd) {
-        let detail = format!("{field} has at most {MAX_TEXT} characters and none that cannot be seen");
+        let detail = format!("{field} must be at most {MAX_TEXT} printable characters");
         return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
     }
     Ok(context.configs.plan().secrets.mask(&text))

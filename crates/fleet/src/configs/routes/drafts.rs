@@ -14,10 +14,10 @@ use super::configs::{config_name, find, numbered};
 use crate::configs::Plan;
 use crate::context::Context;
 
-/// Checks files without keeping them, and says what saving them would do.
+/// Validates files without saving them, and reports what saving would do.
 #[utoipa::path(post, path = "/configs/check", operation_id = "check_config", tag = "configs",
     request_body = CheckRequest,
-    responses((status = OK, description = "What is wrong with them.", body = Check)))]
+    responses((status = OK, description = "The validation results.", body = Check)))]
 pub(super) async fn check_draft(
     State(context): State<Context>,
     _: Caller,
@@ -53,9 +53,10 @@ async fn saving(context: &Context, name: &str, files: &ConfigFiles) -> Result<(&
     })
 }
 
-/// Tells a draft apart from another one, or from a revision.
+/// Compares a draft with another draft or a revision.
 #[utoipa::path(post, path = "/configs/diff", operation_id = "diff_drafts", tag = "configs",
-    request_body = DraftDiff, responses((status = OK, description = "What differs, secrets masked.", body = Diff)))]
+    request_body = DraftDiff, responses((status = OK, description = "The diff, with secrets masked.",
+        body = Diff)))]
 pub(super) async fn diff_drafts(
     State(context): State<Context>,
     _: Caller,
@@ -69,7 +70,7 @@ pub(super) async fn diff_drafts(
             numbered(&context, &row, revision.unwrap_or(row.latest.number)).await?.1
         }
         _ => {
-            let detail = "give either from, with files, or config";
+            let detail = "specify either from with files, or config";
             return Err(ApiError::unprocessable(Some("from".to_owned()), detail));
         }
     };

@@ -17,10 +17,10 @@ use store::Override;
 use super::assignments::revision_of;
 use crate::context::Context;
 
-/// Pins an agent to a revision, whatever assignments say. For operators.
+/// Pins an agent to a revision, overriding assignments. Requires the operator role.
 #[utoipa::path(put, path = "/agents/{uid}/config", operation_id = "pin_agent", tag = "assignments",
     params(("uid" = String, Path, description = "The agent's instance_uid.")), request_body = NewOverride,
-    responses((status = OK, description = "It is pinned.", body = OverrideJson)))]
+    responses((status = OK, description = "The agent is pinned.", body = OverrideJson)))]
 pub(super) async fn pin(
     State(context): State<Context>,
     caller: Caller,
@@ -44,10 +44,10 @@ pub(super) async fn pin(
     Ok(Json(json))
 }
 
-/// Lets an agent go that was pinned: assignments decide again. For operators.
+/// Unpins an agent so that it follows assignments again. Requires the operator role.
 #[utoipa::path(delete, path = "/agents/{uid}/config", operation_id = "unpin_agent", tag = "assignments",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
-    responses((status = NO_CONTENT, description = "Assignments decide about it.")))]
+    responses((status = NO_CONTENT, description = "The agent follows its assignments again.")))]
 pub(super) async fn unpin(
     State(context): State<Context>,
     caller: Caller,

@@ -16,10 +16,10 @@ use super::assignments::{find, percent, revision_of, selector};
 use crate::configs::Plan;
 use crate::context::Context;
 
-/// Lists the agents about which an assignment decides.
+/// Lists the agents governed by an assignment.
 #[utoipa::path(get, path = "/assignments/{id}/agents", operation_id = "list_assigned_agents", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id."), AssignedQuery),
-    responses((status = OK, description = "A page of them, by name.", body = AssignedPage)))]
+    responses((status = OK, description = "A page of configurations, sorted by name.", body = AssignedPage)))]
 pub(super) async fn agents(
     State(context): State<Context>,
     _: Caller,
@@ -29,7 +29,7 @@ pub(super) async fn agents(
     let parameters = parameters.only(&["state", "limit", "cursor"])?;
     let plan = context.configs.plan();
     let found = find(&plan, &id)?;
-    let state = parameters.parse("state", "a state of a configuration, or waiting", |text| match text {
+    let state = parameters.parse("state", "a configuration state, or waiting", |text| match text {
         "waiting" => Some(ConfigState::Unmanaged),
         other => other.parse().ok(),
     })?;
@@ -37,7 +37,8 @@ pub(super) async fn agents(
         assignment: Some(found.id),
         config_state: state.filter(|state| *state != ConfigState::Unmanaged),
         waiting: state == Some(ConfigState::Unmanaged),
-        cursor: parameters.parse("cursor", "the next_cursor of the page before", |text| text.parse().ok())?,
+        cursor: parameters
+            .parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?,
         limit: parameters.limit()?,
         ..AgentQuery::default()
     };
@@ -56,9 +57,10 @@ pub(super) async fn agents(
     Ok(Json(AssignedPage { items: items.collect(), next_cursor: page.next_cursor, total: page.total }))
 }
 
-/// Says who would get a revision, and who would not and why. Nothing is changed.
+/// Previews which agents would get a revision, and why others would not. Changes nothing.
 #[utoipa::path(post, path = "/assignments/preview", operation_id = "preview_assignment", tag = "assignments",
-    request_body = PreviewRequest, responses((status = OK, description = "Who would get it.", body = Preview)))]
+    request_body = PreviewRequest, responses((status = OK, description = "The agents that would receive \
+         it.", body = Preview)))]
 pub(super) async fn preview(
     State(context): State<Context>,
     _: Caller,
@@ -100,14 +102,12 @@ fn preview_agent(plan: &Plan, agent: store::PreviewAgent) -> PreviewAgent {
     let (outcome, reason) = match agent.outcome {
         PreviewOutcome::Gets => ("gets", None),
         PreviewOutcome::Has => ("has it", None),
-        PreviewOutcome::Offline => ("offline", Some("it gets it when it comes back".to_owned())),
+        PreviewOutcome::Offline => ("offline", Some("receives it on reconnect".to_owned())),
         PreviewOutcome::NotConfigurable => {
             ("not configurable", Some("the agent does not accept remote configuration".to_owned()))
         }
-        PreviewOutcome::Overridden => {
-            ("overridden", Some("it is pinned to a revision of its own".to_owned()))
-        }
-        PreviewOutcome::Outranked(id) => ("outranked", Some(format!("assignment {id} has precedence"))),
+        PreviewOutcome::Overridden => ("overridden", Some("pinned to a revision".to_owned())),
+        PreviewOutcome::Outranked(id) => ("outranked", Some(format!("assignment {id} takes precedence"))),
     };
     let state = agent.now.as_ref().map(|place| place.state.as_str().to_owned());
     let now = agent.now.and_then(|place| place.revision).and_then(|id| plan.revision(id));

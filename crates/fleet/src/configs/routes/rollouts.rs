@@ -15,10 +15,10 @@ use crate::context::Context;
 /// The longest reason, in characters.
 const MAX_REASON: usize = 500;
 
-/// Stops a rollout until somebody resumes it. For operators.
+/// Pauses a rollout. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/pause", operation_id = "pause_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")), request_body = Reason,
-    responses((status = OK, description = "It is paused.", body = AssignmentJson)))]
+    responses((status = OK, description = "Paused.", body = AssignmentJson)))]
 pub(super) async fn pause(
     State(context): State<Context>,
     caller: Caller,
@@ -33,10 +33,10 @@ pub(super) async fn pause(
     answer(&context, paused).await
 }
 
-/// Goes on with a rollout that is paused, and forgives what was seen so far. For operators.
+/// Resumes a paused rollout, ignoring the failures seen so far. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/resume", operation_id = "resume_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")),
-    responses((status = OK, description = "It goes on.", body = AssignmentJson)))]
+    responses((status = OK, description = "Resumed.", body = AssignmentJson)))]
 pub(super) async fn resume(
     State(context): State<Context>,
     caller: Caller,
@@ -49,10 +49,11 @@ pub(super) async fn resume(
     answer(&context, resumed).await
 }
 
-/// Ends a rollout where it is: who has the new revision keeps it, nobody else gets it. For operators.
+/// Aborts a rollout. Agents that have the new revision keep it; no others get it. Requires the operator
+/// role.
 #[utoipa::path(post, path = "/assignments/{id}/abort", operation_id = "abort_assignment", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")), request_body = Reason,
-    responses((status = OK, description = "It is over.", body = AssignmentJson)))]
+    responses((status = OK, description = "Aborted.", body = AssignmentJson)))]
 pub(super) async fn abort(
     State(context): State<Context>,
     caller: Caller,
@@ -75,8 +76,7 @@ fn reason_text(
     let text = reason.reason.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
     let Some(text) = text else { return Ok(otherwise()) };
     if text.chars().count() > MAX_REASON || model::name::seen(&text).is_err() {
-        let detail =
-            format!("a reason has at most {MAX_REASON} characters on one line, all of which can be seen");
+        let detail = format!("the reason must be one line of at most {MAX_REASON} printable characters");
         return Err(ApiError::unprocessable(Some("reason".to_owned()), detail));
     }
     Ok(context.configs.plan().secrets.mask(&text))

@@ -129,8 +129,7 @@ fn mount(
         Mount { target: Some(mount.target.clone()), read_only: Some(mount.read_only), ..Mount::default() };
     Ok(match &mount.source {
         MountSource::Volume { volume_id } => {
-            let volume =
-                desired.volume(volume_id).ok_or_else(|| format!("there is no volume {volume_id}"))?;
+            let volume = desired.volume(volume_id).ok_or_else(|| format!("volume {volume_id} not found"))?;
             // Again at each container: what a path leads to may be another thing than when the volume was made.
             volume_options(options, volume, host_access)?;
             let (no_copy, subpath) = (Some(mount.options.no_copy), mount.options.subpath.clone());
@@ -142,7 +141,7 @@ fn mount(
             Mount { typ: Some(MountType::VOLUME), source: Some(volume.name.clone()), volume_options, ..base }
         }
         MountSource::File { file_id } => {
-            let file = desired.file(file_id).ok_or_else(|| format!("there is no file {file_id}"))?;
+            let file = desired.file(file_id).ok_or_else(|| format!("file {file_id} not found"))?;
             let place = options.files.of(file).to_string_lossy().into_owned();
             Mount { read_only: Some(true), ..bind(base, place) }
         }
@@ -221,8 +220,7 @@ pub(in crate::docker) fn volume_options(
 /// Where a path leads, if that lies at or below one that is allowed. Links are followed first: whoever may write below an
 /// allowed path can make one to anywhere.
 fn allowed_path(allowed: &[PathBuf], path: &str) -> Result<String, String> {
-    let refused =
-        || format!("the agent of this host does not let services mount {path}: see its --allow-host-path");
+    let refused = || format!("this host's agent does not allow mounting {path}; see its --allow-host-path");
     let plain = |path: &Path| {
         path.is_absolute() && path.components().all(|part| !matches!(part, Component::ParentDir))
     };
@@ -235,7 +233,7 @@ fn allowed_path(allowed: &[PathBuf], path: &str) -> Result<String, String> {
     if !roots.into_iter().any(|root| real.starts_with(root)) {
         return Err(refused());
     }
-    real.into_os_string().into_string().map_err(|_| format!("{path} leads to a name that is no text"))
+    real.into_os_string().into_string().map_err(|_| format!("{path} resolves to a path that is not UTF-8"))
 }
 
 #[cfg(test)]

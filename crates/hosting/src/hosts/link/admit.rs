@@ -18,7 +18,7 @@ use crate::services::Services;
 use crate::services::allocate::{random, unsigned};
 
 /// What a host is told that is none any more.
-const REMOVED: &str = "this host was removed, or another machine has joined in its place";
+const REMOVED: &str = "this host was removed or replaced by another machine";
 /// An old connection has so long to show that it is alive.
 const PROBE: Duration = Duration::from_secs(6);
 
@@ -26,14 +26,14 @@ impl Connection {
     /// Decides, and answers.
     pub(super) async fn on_hello(&mut self, hello: Hello) {
         if !self.services.live.may_connect(&self.id) {
-            return self.busy("this host connects too often: it is heard again in a while");
+            return self.busy("too many connection attempts from this host; retry later");
         }
         match self.is_still_good().await {
             Ok(true) => {}
             Ok(false) => return self.removed(),
             Err(error) => {
                 self.failed(&error);
-                return self.busy("the server cannot look this host up just now");
+                return self.busy("the server cannot look up this host; retry later");
             }
         }
         let newcomer =
@@ -49,7 +49,7 @@ impl Connection {
                     Err(StoreError::Missing(_)) => self.removed(),
                     Err(error) => {
                         self.failed(&error);
-                        self.busy("the server cannot write down this connection just now");
+                        self.busy("the server cannot record this connection; retry later");
                     }
                 }
             }
@@ -59,7 +59,7 @@ impl Connection {
                 }
                 self.refuse(code, error);
             }
-            Verdict::Probe => self.busy("another connection of this host is being looked at"),
+            Verdict::Probe => self.busy("another connection from this host is being checked"),
         }
     }
 
@@ -147,7 +147,7 @@ impl Connection {
         };
         tracing::info!(
             host = %self.id, address = %self.arrival.address, agent = %hello.agent.version,
-            "host {} is connected", host.name
+            "host {} connected", host.name
         );
         let now = self.now();
         self.session.handle(now, Input::Admit(welcome));
@@ -176,20 +176,21 @@ async fn host_of(services: &Services, id: &HostId, hello: &Hello) -> Result<Host
 fn told(alert: &Alert) -> String {
     match alert {
         Alert::OtherMachine { connected: Some(connected), newcomer } => format!(
-            "another machine, at {newcomer}, shows its token; it was refused, the host at {connected} stays connected"
+            "another machine at {newcomer} presented its token and was refused; the host at {connected} \
+             stays connected"
         ),
         Alert::OtherMachine { connected: None, newcomer } => {
-            format!("another machine, at {newcomer}, shows its token and was refused")
+            format!("another machine at {newcomer} presented its token and was refused")
         }
         Alert::Copy { connected, newcomer } => format!(
-            "a copy of it runs at {newcomer} and was refused, the one at {connected} stays connected: \
-             join the copy with a token of its own"
+            "a clone at {newcomer} was refused; the host at {connected} stays connected. Join the clone \
+             with its own token"
         ),
         Alert::RolledBack => {
-            "its disk is an older one: a snapshot was restored, or its disk was full".to_owned()
+            "its on-disk state is stale: a snapshot was restored, or its disk was full".to_owned()
         }
         Alert::Flapping { before, newcomer } => format!(
-            "two machines take turns at being it, at {before} and at {newcomer}: switch one off, or join it anew"
+            "two machines, at {before} and {newcomer}, alternate as this host; shut one down or rejoin it"
         ),
     }
 }

@@ -114,7 +114,7 @@ impl Socket {
             },
             Err(WebSocketError::ConnectionClosed | WebSocketError::IoError(_)) => Answer::End,
             Err(error) => {
-                tracing::debug!(%error, "the WebSocket of a host ended");
+                tracing::debug!(%error, "host WebSocket closed");
                 Box::pin(self.linger()).await;
                 Answer::End
             }

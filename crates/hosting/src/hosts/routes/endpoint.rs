@@ -43,13 +43,13 @@ pub(super) async fn join(
     let attempt = match context.throttle.take(address, "join", clock::now()) {
         Ok(attempt) => attempt,
         Err(wait) => {
-            return Ok(refused(JoinError::RateLimited, "too many attempts to join", None, Some(wait)));
+            return Ok(refused(JoinError::RateLimited, "too many join attempts", None, Some(wait)));
         }
     };
     let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN).await;
     let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN))?;
     let mut request: JoinRequest = serde_json::from_slice(&bytes).map_err(|error| {
-        ApiError::malformed(format!("not a join request: {error}", error = place(&error)))
+        ApiError::malformed(format!("invalid join request: {error}", error = place(&error)))
     })?;
     request.facts.trim();
     if let Err(text) = sane(&request) {
@@ -62,10 +62,11 @@ pub(super) async fn join(
     match joined {
         Joined::Host { host, again } => {
             context.throttle.succeeded(attempt, clock::now());
-            tracing::info!(host = %host.id, %address, again, "the machine at {address} is host {} now", host.name);
+            tracing::info!(host = %host.id, %address, again, "the machine at {address} joined as host {}",
+                host.name);
             if !again {
                 // The machine that was this host before has no token any more, and must not hear another word.
-                context.services.live.forget(&host.id, "another machine has joined in its place");
+                context.services.live.forget(&host.id, "replaced by another machine");
             }
             crate::live::tell_of_silence(&context.hub, &host.id, Instant::now());
             let answer = JoinAnswer {
@@ -85,7 +86,7 @@ pub(super) async fn join(
             Ok((StatusCode::CREATED, axum::Json(answer)).into_response())
         }
         Joined::Invalid => {
-            let text = "the join token is unknown, was revoked, or joined another machine";
+            let text = "the join token is unknown, revoked, or already used by another machine";
             Ok(refused(JoinError::JoinTokenInvalid, text, None, None))
         }
         Joined::Expired => {
@@ -93,12 +94,14 @@ pub(super) async fn join(
             Ok(refused(JoinError::JoinTokenExpired, text, None, None))
         }
         Joined::Duplicate(id) => {
-            let text = "the token, or this machine, is another host's: a token joins one machine, and a machine is one host";
-            tracing::warn!(%address, existing = %id, "the machine at {address} tried to join as a host that exists");
+            let text = "the token or this machine already belongs to another host; a token joins one \
+                 machine, and a machine can be only one host";
+            tracing::warn!(%address, existing = %id, "the machine at {address} tried to join as an \
+                 existing host");
             Ok(refused(JoinError::DuplicateHost, text, Some(&id), None))
         }
         Joined::Full => {
-            let text = format!("no address is left in {}", context.services.mesh);
+            let text = format!("no free address in {}", context.services.mesh);
             Ok(refused(JoinError::SubnetExhausted, &text, None, None))
         }
     }
@@ -133,11 +136,11 @@ pub(super) async fn connect(
     let hash = TokenHash::of(token);
     let link = context.store.host_of_token(hash, clock::now()).await?;
     let Some(link) = link else {
-        tracing::warn!(%address, "a host at {address} shows a token that is unknown, revoked or too old");
+        tracing::warn!(%address, "a host at {address} presented an unknown, revoked or expired token");
         return Err(unauthorized());
     };
     let Some((response, accepted)) = link::accept(&mut request) else {
-        return Err(ApiError::parameter("upgrade", "this is a WebSocket: connect with an upgrade"));
+        return Err(ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"));
     };
     let (services, stopping) = (context.services.clone(), context.stopping.clone());
     tokio::spawn(async move {
@@ -167,7 +170,7 @@ pub(super) async fn binary(
     let agents = context.agents.clone();
     let found = tokio::task::spawn_blocking(move || agents.all().get(&arch).cloned()).await;
     let found = found.map_err(|error| ApiError::internal(&error))?;
-    let found = found.ok_or_else(|| ApiError::not_found("there is no agent for this processor here"))?;
+    let found = found.ok_or_else(|| ApiError::not_found("no agent binary for this architecture"))?;
     let file = tokio::fs::File::open(&found.path).await.map_err(|error| ApiError::internal(&error))?;
     let mut response = Response::new(Body::from_stream(ReaderStream::with_capacity(file, 256 << 10)));
     let headers = response.headers_mut();
@@ -246,7 +249,7 @@ fn sane(request: &JoinRequest) -> Result<(), String> {
     for (name, text) in texts {
         let good = (8..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
         if !good {
-            return Err(format!("{name} must have 8 to 128 characters that can be seen"));
+            return Err(format!("{name} must be 8 to 128 printable characters"));
         }
     }
     Ok(())

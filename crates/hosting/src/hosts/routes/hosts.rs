@@ -44,7 +44,7 @@ const DISK_FREE_BYTES: u64 = 5 << 30;
 
 /// Lists hosts.
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
-    responses((status = OK, description = "Every host, by name.", body = HostList)))]
+    responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
 pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<HostList>, ApiError> {
     let mut items = Vec::new();
     for host in context.store.hosts().await? {
@@ -67,10 +67,10 @@ pub(super) async fn show(
     Ok(Tagged(version, Json(told(&context, host).await?)).into_response())
 }
 
-/// Changes what operators say about a host. For operators; paths that containers may see are for administrators.
+/// Updates a host. Requires the operator role, or admin to change allowed paths.
 #[utoipa::path(patch, path = "/hosts/{host}", operation_id = "change_host", tag = "hosts", request_body = ChangeHost,
     params(("host" = String, Path, description = "The host's name or id.")),
-    responses((status = OK, description = "The host as it is now.", body = HostJson)))]
+    responses((status = OK, description = "The updated host.", body = HostJson)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
@@ -93,7 +93,8 @@ fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
     let ChangeHost { name, labels, mode, allowed_paths, adopting } = body;
     let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
     if name.as_ref().is_some_and(|name| *name != crate::hosts::routes::endpoint::host_name(name)) {
-        let text = "a host's name has small letters, digits, - and . inside, and at most 63 characters";
+        let text =
+            "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between";
         return Err(field("name", text.to_owned()));
     }
     if let Some(labels) = &labels {
@@ -102,12 +103,12 @@ fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
     let mode = match mode {
         Some(word) => Some(
             HostMode::of(&word)
-                .ok_or_else(|| field("mode", format!("mode is {word:?}, it must be normal or cordoned")))?,
+                .ok_or_else(|| field("mode", format!("invalid mode {word:?}; use normal or cordoned")))?,
         ),
         None => None,
     };
     if let Some(path) = allowed_paths.iter().flatten().find(|path| !is_plain(path)) {
-        let text = format!("{path:?} is no absolute path without .. and control characters");
+        let text = format!("{path:?} must be an absolute path without .. or control characters");
         return Err(field("allowed_paths", text));
     }
     Ok(HostChange { name, labels, mode, allowed_paths, adopting })
@@ -120,13 +121,13 @@ fn is_plain(path: &str) -> bool {
         && !path.chars().any(char::is_control)
 }
 
-/// Removes a host on which nothing is meant to run any more. Its containers are left alone. For operators; with `force=true`
-/// for administrators, since volumes that are there begin empty elsewhere.
+/// Removes a host that has no workloads, leaving its containers untouched. Requires the operator role, or
+/// admin with `force=true`, which recreates its volumes empty elsewhere.
 #[utoipa::path(delete, path = "/hosts/{host}", operation_id = "remove_host", tag = "hosts",
     params(("host" = String, Path, description = "The host's name or id."),
-        ("force" = Option<bool>, Query, description = "Also when services or volumes are meant to be there: they are \
-            taken as lost, and services go on elsewhere.")),
-    responses((status = NO_CONTENT, description = "It is no host any more; its token is worth nothing.")))]
+        ("force" = Option<bool>, Query, description = "Remove the host even if it has services or \
+             volumes. They are treated as lost, and services are rescheduled.")),
+    responses((status = NO_CONTENT, description = "The host is removed and its token revoked.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
@@ -155,18 +156,18 @@ pub(super) async fn remove(
         HostRemoved::InUse(users) => {
             let (name, users) = (&host.name, users.join(", "));
             Err(ApiError::conflict(format!(
-                "{name} still has {users}: remove these first, or, if it does not come back, take them as lost: \
-                 muster hosts rm {name} --force"
+                "{name} still has {users}; remove them first, or, if the host is permanently down, treat \
+                 them as lost: muster hosts rm {name} --force"
             )))
         }
     }
 }
 
-/// Shows the last lines of a host's own log: errors and steps of deployments, also of one that is away.
+/// Shows a host's recent errors and deployment steps, even if it is offline.
 #[utoipa::path(get, path = "/hosts/{host}/log", operation_id = "show_host_log", tag = "hosts",
     params(("host" = String, Path, description = "The host's name or id."),
-        ("limit" = Option<u32>, Query, description = "At most so many lines, 1 to 500.")),
-    responses((status = OK, description = "The last lines.", body = HostLog)))]
+        ("limit" = Option<u32>, Query, description = "Maximum number of lines, 1 to 500.")),
+    responses((status = OK, description = "The most recent lines.", body = HostLog)))]
 pub(super) async fn log(
     State(context): State<Context>,
     _: Caller,
@@ -195,7 +196,7 @@ pub(super) fn word<T: serde::Serialize>(value: &T) -> String {
 
 /// Lists join tokens.
 #[utoipa::path(get, path = "/join-tokens", operation_id = "list_join_tokens", tag = "hosts",
-    responses((status = OK, description = "The newest first, at most 500.", body = JoinTokenList)))]
+    responses((status = OK, description = "Up to 500 results, newest first.", body = JoinTokenList)))]
 pub(super) async fn tokens(
     State(context): State<Context>,
     _: Caller,
@@ -208,10 +209,10 @@ pub(super) async fn tokens(
     Ok(Json(JoinTokenList { items }))
 }
 
-/// Makes a join token, and the command that joins a machine with it. For operators.
+/// Creates a join token and its join command. Requires the operator role.
 #[utoipa::path(post, path = "/join-tokens", operation_id = "create_join_token", tag = "hosts",
     request_body = NewJoinToken,
-    responses((status = CREATED, description = "The token and the command, shown only now.",
+    responses((status = CREATED, description = "The token and join command, shown only once.",
         body = CreatedJoinToken)))]
 pub(super) async fn create_token(
     State(context): State<Context>,
@@ -222,17 +223,17 @@ pub(super) async fn create_token(
     let NewJoinToken { host_name, expires_in_seconds, for_host } = new;
     let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
     if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
-        let text =
-            format!("a join token lives for a second at least, and for {} days at most", MAX_LIFE / DAY);
+        let text = format!("a join token's lifetime must be between 1 second and {} days", MAX_LIFE / DAY);
         return Err(field("expires_in_seconds", text));
     }
     let name = host_name.unwrap_or_default();
     if !name.is_empty() && name != crate::hosts::routes::endpoint::host_name(&name) {
-        let text = "a host's name has small letters, digits, - and . inside, and at most 63 characters";
+        let text =
+            "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between";
         return Err(field("host_name", text.to_owned()));
     }
     if !name.is_empty() && context.store.host(name.clone()).await?.is_some() {
-        let text = format!("there is a host {name} already: choose another name, or replace that host");
+        let text = format!("host {name} already exists; choose another name, or replace that host");
         return Err(ApiError::conflict(text));
     }
     let for_host = match for_host {
@@ -262,10 +263,10 @@ pub(super) async fn create_token(
     Ok((StatusCode::CREATED, Json(CreatedJoinToken { item, token: text, command })))
 }
 
-/// Takes a join token back. A host that joined with it stays. For operators.
+/// Revokes a join token. A host that already joined is unaffected. Requires the operator role.
 #[utoipa::path(delete, path = "/join-tokens/{id}", operation_id = "revoke_join_token", tag = "hosts",
     params(("id" = String, Path, description = "The token's id.")),
-    responses((status = NO_CONTENT, description = "It is worth nothing any more.")))]
+    responses((status = NO_CONTENT, description = "Revoked.")))]
 pub(super) async fn revoke_token(
     State(context): State<Context>,
     caller: Caller,
@@ -273,7 +274,7 @@ pub(super) async fn revoke_token(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let number: i64 =
-        id.parse().map_err(|_| ApiError::parameter("id", "the id of a join token is a number"))?;
+        id.parse().map_err(|_| ApiError::parameter("id", "the join token ID must be a number"))?;
     let entry = caller.entry("join-token.revoke", format!("join-token/{number}"));
     let revoked = context.store.revoke_join_token(JoinTokenId(number), clock::now(), entry).await?;
     match revoked {
@@ -382,8 +383,8 @@ fn left_unknown(left: &[LeftVolume]) -> Option<String> {
         more => format!("the volume {first} and {more} more"),
     };
     Some(format!(
-        "it has {named}, which this server does not know: a project that is deployed again takes its own over, docker volume rm \
-         ends one that nobody needs"
+        "it has {named}, unknown to this server; redeploy a project to adopt its volumes, or remove \
+         unused ones with docker volume rm"
     ))
 }
 
@@ -394,8 +395,8 @@ fn left_beside(rows: &ProjectWorld, host: &HostId, left: &[LeftVolume]) -> Vec<S
     let beside = here.filter_map(|it| {
         let other = scheduler::left::of_another(project, &it.spec.name, left)?;
         Some(format!(
-            "the volume {} of {project} began empty beside {}, which was made there when the machine was another host: that one \
-             may have the data",
+            "volume {} of {project} was created empty; the data may be in {}, created when this machine \
+             was a different host",
             it.spec.name, other.name
         ))
     });
@@ -426,44 +427,44 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica]) -> Vec<String> {
         (Some(_), _) => {}
         // It mostly comes back at once; it is called online until then.
         (None, Some(_)) if look.online => {
-            problems.push("its connection ended less than a minute ago: its containers run on".to_owned());
+            problems.push("disconnected less than a minute ago; its containers keep running".to_owned());
         }
         (None, Some(_)) => {
-            problems.push("it is not connected: its containers run on as they were".to_owned());
+            problems.push("not connected; its containers keep running unchanged".to_owned());
         }
         (None, None) if clock::now().since(host.joined_at) < OFFLINE_AFTER => {}
         (None, None) => {
-            problems
-                .push("it joined and has not connected since: does its agent run? See its log".to_owned());
+            problems.push(
+                "joined but never connected; check that its agent is running, and the agent log".to_owned(),
+            );
         }
     }
     let has_connected = look.connected_at.is_some() || host.last_seen.is_some();
     if has_connected && engine(host, look).is_none() {
-        problems.push("no container engine answers there: start it, or install Docker".to_owned());
+        problems.push("the container engine is not responding; start it, or install Docker".to_owned());
     }
     if host.adopting {
         // What it runs is known when it has said so.
         let unknown = match (look.connected_at, look.unknown) {
             (None, _) => String::new(),
-            (Some(_), 1) => " (1 container is unknown here)".to_owned(),
-            (Some(_), count) => format!(" ({count} containers are unknown here)"),
+            (Some(_), 1) => " (1 unknown container)".to_owned(),
+            (Some(_), count) => format!(" ({count} unknown containers)"),
         };
         problems.push(format!(
-            "it removes nothing, as this server is older than what it runs{unknown}: muster hosts set {} --adopting=false \
-             lets it remove them",
+            "removals are suspended because the server's data is older than the host's state{unknown}; \
+             allow them with muster hosts set {} --adopting=false",
             host.name
         ));
     }
     if look.degraded {
-        problems
-            .push("its connection answers and its work does not go on: look at the agent's log".to_owned());
+        problems.push("connected, but reconciliation is stalled; check the agent log".to_owned());
     }
     for item in look.items.iter().take(ITEMS_TOLD) {
-        let why = item.error.as_deref().unwrap_or("it waits");
+        let why = item.error.as_deref().unwrap_or("waiting");
         problems.push(format!("{}: {why}", item.name));
     }
     if look.items.len() > ITEMS_TOLD {
-        problems.push(format!("{} more like these", look.items.len() - ITEMS_TOLD));
+        problems.push(format!("{} more similar problems", look.items.len() - ITEMS_TOLD));
     }
     if let Some(skew) = look.skew_ms.filter(|skew| skew.abs() > SKEW_MS) {
         let (seconds, way) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
@@ -482,8 +483,8 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica]) -> Vec<String> {
     let ill = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
     match ill {
         0 => {}
-        1 => problems.push("one of its replicas does not work".to_owned()),
-        _ => problems.push(format!("{ill} of its replicas do not work")),
+        1 => problems.push("1 replica is failing".to_owned()),
+        _ => problems.push(format!("{ill} replicas are failing")),
     }
     problems
 }

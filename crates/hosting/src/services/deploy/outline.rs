@@ -247,7 +247,8 @@ impl Outline {
         if used.len() > 1 {
             let names = used.into_iter().collect::<Vec<_>>().join(", ");
             self.warnings.push(format!(
-                "the services would run on {names}: services on different hosts do not reach each other by name"
+                "the services would run on {names}: services on different hosts cannot reach each other \
+                 by name"
             ));
         }
         self.warnings.extend(hosts.iter().filter_map(|view| unknown(world, view)));
@@ -267,15 +268,16 @@ fn begun(
     let new = left::made_by(world, release);
     let words = new.filter_map(|volume| match left::left(world, volume, hosts) {
         Left::There(view, it) => Some(format!(
-            "{service}: the volume {volume} is {} of {}, which this server did not know: it is taken over with what is in it",
+            "{service}: volume {volume} adopts the existing volume {} on {} with its data; it was unknown \
+             to this server",
             it.name, view.host.name
         )),
         Left::Unclear(_) => None,
         Left::Nothing => chosen.iter().find_map(|view| {
             let other = left::of_another(&world.project.name, volume, view.left_volumes.as_deref()?)?;
             Some(format!(
-                "{service}: the volume {volume} begins empty; {} has {} as well, which was made there for another host and stays \
-                 as it is",
+                "{service}: volume {volume} starts empty; {} also has {}, which was created for a \
+                 different host and is left unchanged",
                 view.host.name, other.name
             ))
         }),
@@ -287,7 +289,7 @@ fn begun(
 fn unknown(world: &ProjectWorld, view: &HostView) -> Option<String> {
     let why = view.presence.blindness(&view.host.name, view.engine_down)?;
     let here = world.replicas.iter().any(|it| it.host_id == view.host.id && it.stays());
-    here.then(|| format!("{why}: whether what the project has there works is not known"))
+    here.then(|| format!("{why}: the state of the project's replicas there is unknown"))
 }
 
 /// Volumes that are there with other options than are asked for: what has data is not made anew.
@@ -303,7 +305,10 @@ fn kept_options(world: &ProjectWorld, planned: &Planned) -> Vec<String> {
     });
     let words = other.map(|it| {
         let (service, volume) = (&planned.service.name, &it.name);
-        format!("{service}: the volume {volume} is there and keeps the options that it has; one of another name gets these")
+        format!(
+            "{service}: volume {volume} already exists and keeps its options; use a new volume name to \
+             apply these"
+        )
     });
     words.collect()
 }
@@ -347,7 +352,7 @@ fn spread_words(
     let word = if *over == Spread::Hosts { "on" } else { "in" };
     let each = counts.into_iter().map(|(value, count)| match value {
         Some(value) => format!("{count} {word} {value}"),
-        None => format!("{count} on hosts without that label, since no host with it can take them"),
+        None => format!("{count} on hosts without that label, because no labelled host can run them"),
     });
     format!("spread over {over}: {}", each.collect::<Vec<_>>().join(", "))
 }
@@ -382,8 +387,10 @@ fn planned_service(
         None => (Change::New, Vec::new()),
         Some(current) => compared(current, &release, force),
     };
-    changes.extend(failed.then(|| "all replicas have failed and are replaced".to_owned()));
-    changes.extend(parted.map(|name| format!("into the network {name}, which it stands apart from")));
+    changes.extend(failed.then(|| "all replicas have failed and will be replaced".to_owned()));
+    changes.extend(
+        parted.map(|name| format!("joins the shared network {name}, from which it is currently separate")),
+    );
     // A deployment that is on its way, or went back, may have left something else than the current release says.
     let under_way =
         world.deployment.as_ref().is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
@@ -423,11 +430,11 @@ pub(super) fn compared(current: &Release, next: &Release, force: bool) -> (Chang
     let mut changes = words::changes(&current.spec, &next.spec);
     for (key, id) in &next.files {
         if current.files.get(key).is_some_and(|was| was != id) {
-            changes.push(format!("another content of the {} {}", key.0.as_str(), key.1));
+            changes.push(format!("content of {} {} changed", key.0.as_str(), key.1));
         }
     }
     if force {
-        changes.push("deployed anew on request".to_owned());
+        changes.push("forced redeploy".to_owned());
     }
     let change = if current.container_hash != next.container_hash {
         Change::Changed
@@ -453,7 +460,7 @@ pub(super) fn lacking(
     if change != Change::Unchanged || has >= wanted as usize {
         return (change, changes);
     }
-    changes.push(format!("{has} of {wanted} replicas are there"));
+    changes.push(format!("{has} of {wanted} replicas exist"));
     (Change::Scaled, changes)
 }
 
@@ -478,11 +485,11 @@ pub(crate) fn update_words(planned: &Planned) -> String {
     let Some(release) = &planned.release else { return "its replicas stop".to_owned() };
     match (planned.change, release.spec.update.order) {
         (Change::New, _) => "starts".to_owned(),
-        (Change::Unchanged, _) => "stays as it is".to_owned(),
-        (Change::Scaled, _) => "its replicas stay".to_owned(),
+        (Change::Unchanged, _) => "left as is".to_owned(),
+        (Change::Scaled, _) => "replicas are kept".to_owned(),
         (_, Order::StartFirst) if !planned.anonymous_volumes => {
-            "one replica at a time, the new one first".to_owned()
+            "one replica at a time, start first".to_owned()
         }
-        _ => "one replica at a time, the old one stops first".to_owned(),
+        _ => "one replica at a time, stop first".to_owned(),
     }
 }

@@ -45,7 +45,7 @@ fn lines(planned: &Planned) -> Vec<String> {
         Change::Removed => {
             let count = planned.before;
             format!(
-                "- {name}: {count} {} stop and go; volumes stay",
+                "- {name}: {count} {} to stop and remove; volumes are kept",
                 if count == 1 { "replica" } else { "replicas" }
             )
         }

@@ -36,11 +36,11 @@ impl Services {
             let name = &service.name;
             DeployError::Unknown(match to {
                 Some(number) => format!(
-                    "{project}/{name} has no release {number}: muster services releases {project}/{name} lists them"
+                    "{project}/{name} has no release {number}; see muster services releases {project}/{name}"
                 ),
                 None => format!(
-                    "{project}/{name} has no earlier release that served: deploy other files, or name a release of \
-                     those that muster services releases {project}/{name} lists"
+                    "{project}/{name} has no earlier successful release; deploy different files, or \
+                     choose a release from muster services releases {project}/{name}"
                 ),
             })
         })?;
@@ -79,14 +79,17 @@ impl Services {
         let (world, service) = self.find(project, service).await?;
         let current = service.current.as_ref().and_then(|id| world.releases.get(id));
         let Some(current) = current else {
-            return Err(DeployError::Unknown(format!("{project}/{} runs nothing yet", service.name)));
+            return Err(DeployError::Unknown(format!(
+                "{project}/{} has no running release yet",
+                service.name
+            )));
         };
         if count > MAX_REPLICAS {
-            return Err(DeployError::Input(format!("a service has at most {MAX_REPLICAS} replicas")));
+            return Err(DeployError::Input(format!("a service can have at most {MAX_REPLICAS} replicas")));
         }
         if current.spec.scale == Scale::Singleton && count > 1 {
             return Err(DeployError::Input(format!(
-                "{} is a singleton: there is never more than one",
+                "{} is a singleton and cannot have more than one replica",
                 service.name
             )));
         }
@@ -188,7 +191,8 @@ impl Services {
             return Ok(());
         }
         let names: Vec<&str> = world.volumes.iter().map(|it| it.spec.name.as_str()).collect();
-        tracing::warn!(user = %entry.actor.name, "the volumes {} of {} are to go", names.join(", "), world.project.name);
+        tracing::warn!(user = %entry.actor.name, "deleting volumes {} of {}",
+            names.join(", "), world.project.name);
         let project = world.project.id.clone();
         self.store.write_steps(project, Expected::Any, doomed, Vec::new(), clock::now()).await?;
         world.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
@@ -211,7 +215,7 @@ impl Services {
                 _ => String::new(),
             };
             outline.refusals.push(format!(
-                "deployment {number} of {} is {state}: wait for its end{abort}",
+                "deployment {number} of {} is {state}; wait for it to finish{abort}",
                 outline.project.name
             ));
         }
@@ -233,8 +237,8 @@ fn disagreement(world: &ProjectWorld, service: &Service, target: &Release) -> Op
         let (closed, open) = if network.internal { (service, other) } else { (other, service) };
         let (name, number, network) = (&service.name, target.number, &network.name);
         return Some(format!(
-            "{name}: with its release {number} the network {network} would be internal for {} and open for {}: deploy \
-             files that say which it is",
+            "{name}: release {number} would make network {network} internal for {} but not for {}; deploy \
+             files that define it consistently",
             closed.name, open.name
         ));
     }

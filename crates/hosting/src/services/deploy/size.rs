@@ -82,8 +82,9 @@ impl Services {
             if total > MOST {
                 let (bytes, count, service) = &growth.largest;
                 outline.refusals.push(format!(
-                    "{service}: {} would have to be told {} in one message, {} of them for {count} replicas of this service, \
-                     and {} is the most: fewer replicas, or less in their variables, labels and files",
+                    "{service}: the desired state of {} would be {}, including {} for {count} replicas of \
+                     this service, but the limit is {}; use fewer replicas, or smaller variables, labels \
+                     and files",
                     growth.host,
                     mib(total),
                     mib(*bytes),

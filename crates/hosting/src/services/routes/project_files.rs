@@ -24,7 +24,7 @@ use crate::services::files::{Content, MAX_FILE, registry_sealed_as};
 /// Lists the secrets of a project, without their contents.
 #[utoipa::path(get, path = "/projects/{project}/secrets", operation_id = "list_secrets", tag = "services",
     params(("project" = String, Path, description = "The project's name.")),
-    responses((status = OK, description = "By name.", body = SecretList)))]
+    responses((status = OK, description = "The results, sorted by name.", body = SecretList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
@@ -49,12 +49,12 @@ pub(super) async fn list(
     Ok(Json(SecretList { items: items.collect() }))
 }
 
-/// Sets a secret of a project; services that run get it with their next deployment. For operators.
+/// Sets a project secret; running services get it on their next deployment. Requires the operator role.
 #[utoipa::path(put, path = "/projects/{project}/secrets/{name}", operation_id = "set_secret", tag = "services",
     request_body = SetSecret,
     params(("project" = String, Path, description = "The project's name; it need not be deployed yet."),
         ("name" = String, Path, description = "The secret's name.")),
-    responses((status = NO_CONTENT, description = "It is set.")))]
+    responses((status = NO_CONTENT, description = "Saved.")))]
 pub(super) async fn set(
     State(context): State<Context>,
     caller: Caller,
@@ -70,7 +70,7 @@ pub(super) async fn set(
     }
     let bytes = STANDARD.decode(&body.content).map_err(|_| field("content must be base64".to_owned()))?;
     if bytes.len() > MAX_FILE {
-        return Err(field(format!("a secret has at most {MAX_FILE} bytes")));
+        return Err(field(format!("a secret must be at most {MAX_FILE} bytes")));
     }
     let now = clock::now();
     let id = ProjectId::generate(unsigned(now), random()?);
@@ -84,11 +84,11 @@ pub(super) async fn set(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes a secret; replicas that have it keep it until they are replaced. For operators.
+/// Removes a secret; replicas that have it keep it until they are replaced. Requires the operator role.
 #[utoipa::path(delete, path = "/projects/{project}/secrets/{name}", operation_id = "remove_secret", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
         ("name" = String, Path, description = "The secret's name.")),
-    responses((status = NO_CONTENT, description = "New deployments cannot name it any more.")))]
+    responses((status = NO_CONTENT, description = "Deleted. New deployments cannot reference it.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
@@ -110,7 +110,7 @@ pub(super) async fn remove(
 
 /// Lists credentials for registries, without their passwords.
 #[utoipa::path(get, path = "/registries", operation_id = "list_registries", tag = "services",
-    responses((status = OK, description = "By registry.", body = RegistryList)))]
+    responses((status = OK, description = "The credentials, sorted by registry.", body = RegistryList)))]
 pub(super) async fn registries(
     State(context): State<Context>,
     _: Caller,
@@ -125,9 +125,10 @@ pub(super) async fn registries(
     Ok(Json(RegistryList { items: items.collect() }))
 }
 
-/// Sets the credential for a registry. For administrators.
+/// Sets the credential for a registry. Requires the admin role.
 #[utoipa::path(put, path = "/registries", operation_id = "set_registry", tag = "services",
-    request_body = SetRegistry, responses((status = NO_CONTENT, description = "Hosts pull with it from now on.")))]
+    request_body = SetRegistry, responses((status = NO_CONTENT, description = "Saved. Hosts use it for \
+         future pulls.")))]
 pub(super) async fn set_registry(
     State(context): State<Context>,
     caller: Caller,
@@ -136,15 +137,15 @@ pub(super) async fn set_registry(
     caller.require(Role::Admin)?;
     let SetRegistry { registry, username, password } = body;
     if registry.len() > 255 || !is_registry(&registry) {
-        let text = "registry is a host name with a port where it needs one, such as registry.example:5000";
+        let text = "registry must be a hostname with an optional port, such as registry.example:5000";
         return Err(ApiError::unprocessable(Some("registry".to_owned()), text));
     }
     if username.is_empty() || username.len() > 255 || username.chars().any(char::is_control) {
-        let text = "username must have 1 to 255 characters that can be seen";
+        let text = "username must be 1 to 255 printable characters";
         return Err(ApiError::unprocessable(Some("username".to_owned()), text));
     }
     if password.is_empty() {
-        let text = "the password is empty: a registry that anybody may read from needs no credential";
+        let text = "the password is empty; a public registry needs no credential";
         return Err(ApiError::unprocessable(Some("password".to_owned()), text));
     }
     let sealed = context.sealer.seal(&registry_sealed_as(&registry), password.as_bytes());
@@ -157,10 +158,10 @@ pub(super) async fn set_registry(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes the credential for a registry. For administrators.
+/// Removes the credential for a registry. Requires the admin role.
 #[utoipa::path(delete, path = "/registries/{registry}", operation_id = "remove_registry", tag = "services",
     params(("registry" = String, Path, description = "Host and port.")),
-    responses((status = NO_CONTENT, description = "Hosts pull without it from now on.")))]
+    responses((status = NO_CONTENT, description = "Deleted. Hosts no longer use it for pulls.")))]
 pub(super) async fn remove_registry(
     State(context): State<Context>,
     caller: Caller,
@@ -169,7 +170,7 @@ pub(super) async fn remove_registry(
     caller.require(Role::Admin)?;
     let entry = caller.entry("registry.remove", format!("registry/{registry}"));
     if !context.store.remove_registry(registry.clone(), entry).await? {
-        return Err(ApiError::not_found(format!("there is no credential for {registry}")));
+        return Err(ApiError::not_found(format!("no credential found for {registry}")));
     }
     context.services.live.connected().iter().for_each(|host| context.services.live.state_changed(host));
     Ok(StatusCode::NO_CONTENT)

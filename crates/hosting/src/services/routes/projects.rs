@@ -22,7 +22,7 @@ use crate::services::deploy::{DeployError, Wish};
 
 /// Lists projects with their services.
 #[utoipa::path(get, path = "/projects", operation_id = "list_projects", tag = "services",
-    responses((status = OK, description = "Every project, by name.", body = ProjectList)))]
+    responses((status = OK, description = "All projects, sorted by name.", body = ProjectList)))]
 pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let mut items = Vec::new();
@@ -48,10 +48,10 @@ pub(super) async fn show(
     Ok(Json(told(&context, world, &hosts).await?))
 }
 
-/// Works out what a deployment would do. Nothing changes.
+/// Plans a deployment without changing anything.
 #[utoipa::path(post, path = "/projects/{project}/plan", operation_id = "plan_deployment", tag = "services",
     request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
-    responses((status = OK, description = "What would happen.", body = Plan)))]
+    responses((status = OK, description = "The deployment plan.", body = Plan)))]
 pub(super) async fn plan(
     State(context): State<Context>,
     _: Caller,
@@ -74,11 +74,11 @@ pub(super) async fn plan(
     }
 }
 
-/// Deploys a project. For operators.
+/// Deploys a project. Requires the operator role.
 #[utoipa::path(post, path = "/projects/{project}/deployments", operation_id = "deploy", tag = "services",
     request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
-    responses((status = CREATED, description = "It has begun.", body = DeploymentJson),
-        (status = NO_CONTENT, description = "Everything is as it should be already.")))]
+    responses((status = CREATED, description = "The deployment has started.", body = DeploymentJson),
+        (status = NO_CONTENT, description = "Already up to date.")))]
 pub(super) async fn deploy(
     State(context): State<Context>,
     caller: Caller,
@@ -93,14 +93,14 @@ pub(super) async fn deploy(
     begun(&context, deployment).await
 }
 
-/// Removes a project: its services stop; its volumes are removed only with `volumes=true`. For operators; for administrators
-/// with volumes.
+/// Removes a project and stops its services. Requires the operator role. `volumes=true` also deletes its
+/// volumes and requires admin.
 #[utoipa::path(delete, path = "/projects/{project}", operation_id = "remove_project", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
-        ("volumes" = Option<bool>, Query, description = "Remove its volumes with all that is in them.")),
-    responses((status = CREATED, description = "Its services stop; the deployment that does that.",
+        ("volumes" = Option<bool>, Query, description = "Also delete the project's volumes and their data.")),
+    responses((status = CREATED, description = "The deployment that stops the project's services.",
             body = DeploymentJson),
-        (status = NO_CONTENT, description = "It is gone.")))]
+        (status = NO_CONTENT, description = "Deleted.")))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
@@ -136,10 +136,10 @@ fn removes(deployment: &Deployment, world: &ProjectWorld) -> bool {
 
 /// Lists deployments.
 #[utoipa::path(get, path = "/deployments", operation_id = "list_deployments", tag = "services",
-    params(("project" = Option<String>, Query, description = "Only of this project."),
-        ("before" = Option<String>, Query, description = "Only older ones than this number."),
-        ("limit" = Option<u32>, Query, description = "At most so many, 1 to 500.")),
-    responses((status = OK, description = "The newest first.", body = DeploymentList)))]
+    params(("project" = Option<String>, Query, description = "Filter by project."),
+        ("before" = Option<String>, Query, description = "Only deployments before this number."),
+        ("limit" = Option<u32>, Query, description = "Maximum number of results, 1 to 500.")),
+    responses((status = OK, description = "The results, newest first.", body = DeploymentList)))]
 pub(super) async fn deployments(
     State(context): State<Context>,
     _: Caller,
@@ -147,7 +147,7 @@ pub(super) async fn deployments(
 ) -> Result<Json<DeploymentList>, ApiError> {
     let parameters = parameters.only(&["project", "before", "limit"])?;
     let limit = parameters.limit()?;
-    let before = parameters.parse("before", "the number of a deployment", |text| text.parse().ok())?;
+    let before = parameters.parse("before", "a deployment number", |text| text.parse().ok())?;
     let project = match parameters.get("project") {
         Some(name) => Some(find(&context, name).await?.project.id),
         None => None,
@@ -165,7 +165,7 @@ pub(super) async fn deployments(
 /// Shows a deployment.
 #[utoipa::path(get, path = "/deployments/{id}", operation_id = "show_deployment", tag = "services",
     params(("id" = String, Path, description = "The deployment's number.")),
-    responses((status = OK, description = "How it goes.", body = DeploymentJson)))]
+    responses((status = OK, description = "The deployment and its progress.", body = DeploymentJson)))]
 pub(super) async fn show_deployment(
     State(context): State<Context>,
     _: Caller,
@@ -175,10 +175,10 @@ pub(super) async fn show_deployment(
     Ok(Json(told_deployment(&context, &deployment).await?))
 }
 
-/// Stops a deployment that is under way: the services go back to what they ran. For operators.
+/// Aborts a running deployment and rolls its services back. Requires the operator role.
 #[utoipa::path(post, path = "/deployments/{id}/abort", operation_id = "abort_deployment", tag = "services",
     params(("id" = String, Path, description = "The deployment's number.")),
-    responses((status = OK, description = "It goes back.", body = DeploymentJson)))]
+    responses((status = OK, description = "The deployment is rolling back.", body = DeploymentJson)))]
 pub(super) async fn abort(
     State(context): State<Context>,
     caller: Caller,
@@ -191,7 +191,7 @@ pub(super) async fn abort(
     if !context.store.abort_deployment(deployment.id, reason, entry).await? {
         let state = deployment.state.as_str();
         return Err(ApiError::conflict(format!(
-            "deployment {id} is {state}: only one that is running can be aborted"
+            "deployment {id} is {state}; only a running deployment can be aborted"
         )));
     }
     context.services.look_at(deployment.project_id);
@@ -214,7 +214,8 @@ pub(super) fn project_name(name: &str) -> Result<String, ApiError> {
     if model::service::is_name(name) {
         return Ok(name.to_owned());
     }
-    let text = "a project's name has small letters, digits, _ and - inside, and at most 55 characters";
+    let text =
+        "a project name must be at most 55 lowercase letters and digits, with _ and - allowed in between";
     Err(ApiError::parameter("project", text))
 }
 
@@ -225,7 +226,7 @@ pub(super) async fn find(context: &Context, name: &str) -> Result<ProjectWorld, 
 
 async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiError> {
     let number: i64 =
-        id.parse().map_err(|_| ApiError::parameter("id", "the id of a deployment is a number"))?;
+        id.parse().map_err(|_| ApiError::parameter("id", "the deployment ID must be a number"))?;
     let found = context.store.deployment(DeploymentId(number)).await?;
     found.ok_or_else(|| ApiError::not_found(format!("there is no deployment {number}")))
 }

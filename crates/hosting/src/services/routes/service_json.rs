@@ -96,7 +96,7 @@ pub(crate) fn service(
 fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &Hosts) -> ReplicaJson {
     let report = replica.report.as_ref();
     let host = hosts.get(&replica.host_id);
-    let blindness = host.map_or_else(|| Some("its host is gone".to_owned()), HostSeen::blindness);
+    let blindness = host.map_or_else(|| Some("its host was removed".to_owned()), HostSeen::blindness);
     let is_known = blindness.is_none();
     let said = report.and_then(|it| {
         it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())

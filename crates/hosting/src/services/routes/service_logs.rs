@@ -26,16 +26,17 @@ use crate::services::logs::{Followed, Following, Wanted, told};
 /// A stream that says nothing for so long says that it is alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// Shows what the replicas of a service printed last, or follows it (`follow=true`), as lines of JSON.
+/// Shows a service's recent logs, or streams them as JSON lines with `follow=true`.
 #[utoipa::path(get, path = "/services/{project}/{service}/logs", operation_id = "show_logs", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name."),
-        ("replica" = Option<u32>, Query, description = "Only of the replica with this number."),
-        ("limit" = Option<u32>, Query, description = "The last so many lines, 1 to 500; 100 when absent."),
-        ("since" = Option<String>, Query, description = "Not before this moment, RFC 3339."),
-        ("contains" = Option<String>, Query, description = "Only lines with this text."),
-        ("follow" = Option<bool>, Query, description = "Go on with lines as they come.")),
-    responses((status = OK, description = "The lines; with follow each is an object of its own (application/x-ndjson).",
+        ("replica" = Option<u32>, Query, description = "Filter by replica number."),
+        ("limit" = Option<u32>, Query, description = "Number of most recent lines, 1 to 500. Default: 100."),
+        ("since" = Option<String>, Query, description = "Only lines since this RFC 3339 timestamp."),
+        ("contains" = Option<String>, Query, description = "Only lines containing this text."),
+        ("follow" = Option<bool>, Query, description = "Stream new lines.")),
+    responses((status = OK, description = "The log lines; with follow, one object per line \
+         (application/x-ndjson).",
         body = Logs)))]
 pub(super) async fn show(
     State(context): State<Context>,
@@ -54,7 +55,7 @@ pub(super) async fn show(
     let hosts = service_json::hosts(&context).await?;
     let missing = found.silent.iter().map(|id| {
         let name = hosts.get(id).map_or_else(|| id.to_string(), |host| host.name.clone());
-        format!("{name} is not connected: its lines are missing")
+        format!("{name} is not connected; its logs are missing")
     });
     let items = found.lines.iter().map(|line| told(line, &wanted.names)).collect();
     Ok(Json(Logs { items, missing: missing.collect() }).into_response())
@@ -69,7 +70,7 @@ async fn wanted(
     let (world, service) = one(context, project, name).await?;
     let hosts = service_json::hosts(context).await?;
     let number: Option<u32> = parameters.parse("replica", "a number", |text| text.parse().ok())?;
-    let since = parameters.parse("since", "a moment in RFC 3339", clock::parse)?;
+    let since = parameters.parse("since", "an RFC 3339 timestamp", clock::parse)?;
     let mut wanted = Wanted {
         replicas: BTreeMap::new(),
         names: BTreeMap::new(),
@@ -138,8 +139,7 @@ fn lines(
                 let mut text = String::new();
                 if dropped > 0 {
                     text.push_str(
-                        &json!({ "note": format!("{dropped} lines were lost: they came too fast") })
-                            .to_string(),
+                        &json!({ "note": format!("{dropped} lines dropped: log rate too high") }).to_string(),
                     );
                     text.push('\n');
                 }
@@ -149,7 +149,7 @@ fn lines(
                 }
                 Some((Bytes::from(text), (following, names, false)))
             }
-            Followed::Ended => Some((note("no more lines come from a host"), (following, names, true))),
+            Followed::Ended => Some((note("a host's log stream ended"), (following, names, true))),
         }
     })
 }

@@ -23,8 +23,8 @@ const RELEASES: u32 = 200;
 
 /// Lists services with their replicas.
 #[utoipa::path(get, path = "/services", operation_id = "list_services", tag = "services",
-    params(("project" = Option<String>, Query, description = "Only of this project.")),
-    responses((status = OK, description = "By project and name.", body = ServiceList)))]
+    params(("project" = Option<String>, Query, description = "Filter by project.")),
+    responses((status = OK, description = "The services, sorted by project and name.", body = ServiceList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
@@ -63,7 +63,7 @@ pub(super) async fn show(
 #[utoipa::path(get, path = "/services/{project}/{service}/releases", operation_id = "list_releases", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name.")),
-    responses((status = OK, description = "The newest first, at most 200.", body = ReleaseList)))]
+    responses((status = OK, description = "Up to 200 releases, newest first.", body = ReleaseList)))]
 pub(super) async fn releases(
     State(context): State<Context>,
     _: Caller,
@@ -93,13 +93,14 @@ pub(super) async fn releases(
     Ok(Json(ReleaseList { items: items.collect() }))
 }
 
-/// Goes to an older release. For operators.
+/// Rolls back to an earlier release. Requires the operator role.
 #[utoipa::path(post, path = "/services/{project}/{service}/rollback", operation_id = "roll_back_service",
     tag = "services", request_body = Rollback,
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name.")),
-    responses((status = CREATED, description = "It has begun.", body = api::services::Deployment),
-        (status = NO_CONTENT, description = "It runs that release already.")))]
+    responses((status = CREATED, description = "The deployment has started.",
+        body = api::services::Deployment),
+        (status = NO_CONTENT, description = "The service already runs that release.")))]
 pub(super) async fn roll_back(
     State(context): State<Context>,
     caller: Caller,
@@ -114,13 +115,15 @@ pub(super) async fn roll_back(
     begun(&context, begun_now).await
 }
 
-/// Sets how many replicas a service has. The next deployment of its files sets it to what they say. For operators.
+/// Scales a service. The next deployment resets the count to that in the Compose files. Requires the
+/// operator role.
 #[utoipa::path(post, path = "/services/{project}/{service}/scale", operation_id = "scale_service", tag = "services",
     request_body = Scale,
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name.")),
-    responses((status = CREATED, description = "It has begun.", body = api::services::Deployment),
-        (status = NO_CONTENT, description = "It has that many already.")))]
+    responses((status = CREATED, description = "The deployment has started.",
+        body = api::services::Deployment),
+        (status = NO_CONTENT, description = "The service already has that replica count.")))]
 pub(super) async fn scale(
     State(context): State<Context>,
     caller: Caller,
@@ -135,11 +138,12 @@ pub(super) async fn scale(
     begun(&context, begun_now).await
 }
 
-/// Removes a service; its volumes stay. For operators.
+/// Removes a service and keeps its volumes. Requires the operator role.
 #[utoipa::path(delete, path = "/services/{project}/{service}", operation_id = "remove_service", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name.")),
-    responses((status = CREATED, description = "Its replicas stop.", body = api::services::Deployment)))]
+    responses((status = CREATED, description = "The service's replicas are stopping.",
+        body = api::services::Deployment)))]
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,

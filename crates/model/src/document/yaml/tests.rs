@@ -48,8 +48,8 @@ fn merge_keys_are_followed_and_own_keys_win() {
 
 #[test]
 fn an_error_has_its_place() {
-    assert_eq!(error("a: 1\nb: 2\na: 3\n"), (3, 1, "the key \"a\" occurs twice".to_owned()));
-    assert_eq!(error("? [a]\n: b\n").2, "a key must be a single value");
+    assert_eq!(error("a: 1\nb: 2\na: 3\n"), (3, 1, "duplicate key \"a\"".to_owned()));
+    assert_eq!(error("? [a]\n: b\n").2, "a key must be a scalar");
     assert_eq!(error("a: &b\n  c: *b\n").2, "an alias inside of what it stands for");
     let (line, _, reason) = error("a: [1, 2\nb: 3\n");
     assert_eq!((line, reason.is_empty()), (2, false));

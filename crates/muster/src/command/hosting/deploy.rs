@@ -44,7 +44,7 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
     }
     uploads::send(&client, blobs).await?;
     let begun = client.deploy_request(&project, &deploy).await.map_err(of_files)?;
-    let nothing = format!("project/{} is as its files say: nothing to do", safe(&project));
+    let nothing = format!("project/{} is up to date: nothing to do", safe(&project));
     deployments::finish(&client, format, begun, &nothing, limit).await
 }
 
@@ -105,7 +105,7 @@ fn show(format: Format, plan: &Plan) -> Result<(), Failure> {
 fn text(plan: &Plan) -> String {
     let is_nothing = plan.services.iter().all(|service| service.change == "unchanged");
     if is_nothing && plan.refusals.is_empty() {
-        return format!("project/{} is as its files say: nothing to do", safe(&plan.project));
+        return format!("project/{} is up to date: nothing to do", safe(&plan.project));
     }
     let head = format!("project/{}:", safe(&plan.project));
     let lines = plan.text.iter().map(|line| format!("  {}", safe(line)));

@@ -36,7 +36,7 @@ async fn list(args: &DeploymentsList, global: &Global) -> Result<(), Failure> {
         let list = client.deployments(args.project.as_deref(), Some(args.limit)).await?;
         let table = || {
             if list.items.is_empty() {
-                return "Nothing was deployed yet. Begin: muster deploy --file compose.yaml".to_owned();
+                return "No deployments yet. Start one: muster deploy --file compose.yaml".to_owned();
             }
             let head = ["id", "project", "state", "services", "by", "begun", "message"];
             output::table(&head, list.items.iter().map(row))
@@ -92,11 +92,12 @@ async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> 
     let client = client(&args.connection, global)?;
     let one = client.deployment(&args.id).await?;
     if one.state != "running" {
-        let text = format!("deployment {} is {}: only one that is running can be aborted", one.id, one.state);
+        let text =
+            format!("deployment {} is {}; only a running deployment can be aborted", one.id, one.state);
         return Err(Failure::new(Kind::Conflict, text));
     }
     let plan = format!(
-        "Abort deployment {}: the services of {} go back to what they ran.",
+        "Abort deployment {}: the services of {} roll back to their previous releases.",
         one.id,
         safe(&one.project)
     );
@@ -147,12 +148,13 @@ pub(super) async fn until_over(
                     service
                         .waits_for
                         .as_ref()
-                        .map(|what| format!("{} waits for {}", safe(&service.name), safe(what)))
+                        .map(|what| format!("{} is waiting for {}", safe(&service.name), safe(what)))
                 })
                 .collect();
             let why = if waits.is_empty() { one.state.clone() } else { waits.join("; ") };
-            let failure = Failure::new(Kind::TimedOut, format!("deployment {} is not over: {why}", one.id));
-            let hint = format!("It goes on without this command: muster deployments show {} --wait", one.id);
+            let failure =
+                Failure::new(Kind::TimedOut, format!("deployment {} has not finished: {why}", one.id));
+            let hint = format!("It continues in the background: muster deployments show {} --wait", one.id);
             return Ok((one, Err(failure.hint(hint))));
         }
         tokio::time::sleep(LOOK).await;
@@ -174,11 +176,11 @@ fn ended(one: &Deployment) -> Option<Result<(), Failure>> {
     match one.state.as_str() {
         "done" => Some(Ok(())),
         "rolled back" => {
-            let why = one.reason.as_deref().map_or_else(|| "no reason is known".to_owned(), indented);
+            let why = one.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), indented);
             failed(Kind::Failed, format!("deployment {} was rolled back: {why}", one.id))
         }
         "superseded" => {
-            failed(Kind::Partly, format!("another deployment took the place of deployment {}", one.id))
+            failed(Kind::Partly, format!("deployment {} was superseded by another deployment", one.id))
         }
         _ => None,
     }
@@ -195,8 +197,8 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
     let DeployedService { name, from, to, state, reason, waits_for, ready, wanted, old_ready } = service;
     // Nothing waits in a deployment that is over.
     let left = match deployment {
-        "rolled back" => Some("as before"),
-        "superseded" => Some("left to another deployment"),
+        "rolled back" => Some("unchanged"),
+        "superseded" => Some("superseded"),
         _ => None,
     };
     if let Some(left) = left.filter(|_| state == "waiting") {
@@ -213,14 +215,14 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
     };
     let counts = match (from, to) {
         (Some(from), Some(to)) if from != to && *old_ready > 0 => {
-            format!(", old release {from} serves, {ready} of {wanted} new ready")
+            format!(", old release {from} serving, {ready} of {wanted} new ready")
         }
         (_, Some(_)) => format!(", {ready} of {wanted} ready"),
         (_, None) => String::new(),
     };
     let why = match (reason, waits_for) {
         (Some(reason), _) => format!(": {}", safe(reason.lines().next().unwrap_or_default())),
-        (None, Some(what)) => format!(", waits for {}", safe(what)),
+        (None, Some(what)) => format!(", waiting for {}", safe(what)),
         (None, None) => String::new(),
     };
     format!("{}: {state}, {releases}{counts}{why}", safe(name))
@@ -244,7 +246,7 @@ mod tests {
             id: "7".to_owned(),
             project: "shop".to_owned(),
             state: state.to_owned(),
-            reason: Some("web: it ended with exit code 1\n  no \u{1b}database".to_owned()),
+            reason: Some("web: it exited with code 1\n  no \u{1b}database".to_owned()),
             services: Vec::new(),
             created_by: "ann".to_owned(),
             message: String::new(),
@@ -258,9 +260,9 @@ mod tests {
         assert_eq!(ended(&one("running")), None);
         assert_eq!(ended(&one("rolling back")), None);
         assert_eq!(ended(&one("done")), Some(Ok(())));
-        let text = "deployment 7 was rolled back: web: it ended with exit code 1\n  no \u{fffd}database";
+        let text = "deployment 7 was rolled back: web: it exited with code 1\n  no \u{fffd}database";
         assert_eq!(ended(&one("rolled back")), Some(Err(Failure::new(Kind::Failed, text))));
-        let text = "another deployment took the place of deployment 7";
+        let text = "deployment 7 was superseded by another deployment";
         assert_eq!(ended(&one("superseded")), Some(Err(Failure::new(Kind::Partly, text))));
     }
 
@@ -280,16 +282,16 @@ mod tests {
         let service_line = |service: &DeployedService| service_line(service, "running");
         assert_eq!(
             service_line(&service),
-            "web: waiting, release 3 to 4, 1 of 2 ready, waits for the health of web-1"
+            "web: waiting, release 3 to 4, 1 of 2 ready, waiting for the health of web-1"
         );
         let still = DeployedService { old_ready: 1, ready: 0, waits_for: None, ..service.clone() };
         assert_eq!(
             service_line(&still),
-            "web: waiting, release 3 to 4, old release 3 serves, 0 of 2 new ready"
+            "web: waiting, release 3 to 4, old release 3 serving, 0 of 2 new ready"
         );
-        assert_eq!(super::service_line(&still, "rolled back"), "web: as before, release 3");
+        assert_eq!(super::service_line(&still, "rolled back"), "web: unchanged, release 3");
         let new = DeployedService { from: None, ..still };
-        assert_eq!(super::service_line(&new, "superseded"), "web: left to another deployment, not deployed");
+        assert_eq!(super::service_line(&new, "superseded"), "web: superseded, not deployed");
         let failed = DeployedService {
             state: "failed".to_owned(),
             reason: Some("no image\n x".to_owned()),

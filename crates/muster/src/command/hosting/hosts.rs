@@ -38,7 +38,7 @@ async fn list(args: &HostsList, global: &Global) -> Result<(), Failure> {
         let hosts = client.hosts().await?;
         let table = || {
             if hosts.items.is_empty() {
-                return "There is no host. Make a machine one: muster hosts add".to_owned();
+                return "No hosts yet. Add one: muster hosts add".to_owned();
             }
             let head = [
                 "name",
@@ -104,11 +104,7 @@ async fn show(args: &HostsShow, global: &Global) -> Result<(), Failure> {
 
 fn details(host: &Host) -> String {
     let since = host.since.as_deref().map_or_else(String::new, |since| format!(" since {since}"));
-    let sync = if host.in_sync {
-        "has applied all that it was told"
-    } else {
-        "has not applied what it was told last"
-    };
+    let sync = if host.in_sync { "desired state applied" } else { "latest desired state not applied yet" };
     let mut lines = vec![
         ("name", safe(&host.name)),
         ("id", host.id.clone()),
@@ -146,7 +142,7 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
         let known = host.problems.iter().find(|problem| problem.contains("--adopting=false"));
         let known = known.map_or_else(String::new, |text| format!(" ({})", safe(text)));
         plan = format!(
-            "Let host {} remove every container of ours that this server does not know{known}.",
+            "Allow host {} to remove all Muster containers unknown to this server{known}.",
             safe(&host.name)
         );
     }
@@ -157,7 +153,7 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
         return Ok(());
     }
     let host = client.change_host(&host.id, answer.tag.as_deref(), &change).await?;
-    let table = || format!("host/{} is changed", safe(&host.name));
+    let table = || format!("host/{} updated", safe(&host.name));
     output::value(args.output.format, &host, table, || vec![host.name.clone()])
 }
 
@@ -195,26 +191,27 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
     if host.replicas > 0 && !args.force {
         let name = safe(&host.name);
         let verb = if host.replicas == 1 { "is" } else { "are" };
-        let text = format!("{count} {verb} meant to run on {name}: it cannot be removed");
+        let text = format!("cannot remove {name}: {count} {verb} scheduled on it");
         return Err(Failure::new(Kind::Conflict, text).hint(format!(
-            "See them with muster ps; remove their services, or deploy them elsewhere after muster hosts set {name} \
-             --cordon. If {name} does not come back: muster hosts rm {name} --force"
+            "See them with muster ps; remove their services, or deploy them elsewhere after muster hosts \
+             set {name} --cordon. If {name} is permanently down: muster hosts rm {name} --force"
         )));
     }
     let lost = match args.force {
         true => format!(
-            " Its {count} go on elsewhere where they can; volumes that are there are taken as lost and begin empty elsewhere."
+            " Its {count} will be rescheduled where possible; its volumes are treated as lost and \
+             recreated empty elsewhere."
         ),
         false => String::new(),
     };
     let plan = format!(
-        "Remove host {} ({}): its token is worth nothing any more, and containers that are there are left alone.{lost}",
+        "Remove host {} ({}): its token is revoked, and its containers are left running.{lost}",
         safe(&host.name),
         state(&host)
     );
     if agree(args.consent, &plan)? {
         client.remove_host(&host.id, args.force).await?;
-        output::line(&format!("host/{} is removed", safe(&host.name)))?;
+        output::line(&format!("host/{} removed", safe(&host.name)))?;
     }
     Ok(())
 }
@@ -223,7 +220,7 @@ async fn log(args: &HostsLog, global: &Global) -> Result<(), Failure> {
     let log = client(&args.connection, global)?.host_log(&args.host, Some(args.tail)).await?;
     let table = || {
         if log.items.is_empty() {
-            return "This host has said nothing.".to_owned();
+            return "No logs from this host.".to_owned();
         }
         let line = |line: &api::hosts::HostLogLine| {
             format!("{}  {:<6}  {:<7}  {}", line.at, safe(&line.level), safe(&line.source), safe(&line.text))
@@ -237,7 +234,7 @@ async fn tokens(args: &HostTokensList, global: &Global) -> Result<(), Failure> {
     let tokens = client(&args.connection, global)?.join_tokens().await?;
     let table = || {
         if tokens.items.is_empty() {
-            return "There is no join token. Make one: muster hosts add".to_owned();
+            return "No join tokens yet. Create one: muster hosts add".to_owned();
         }
         let head = ["id", "state", "for", "by", "expires", "joined"];
         output::table(&head, tokens.items.iter().map(token_row))
@@ -249,7 +246,7 @@ async fn tokens(args: &HostTokensList, global: &Global) -> Result<(), Failure> {
 
 fn token_row(token: &JoinToken) -> Vec<String> {
     let meant = match (&token.for_host, token.host_name.as_str()) {
-        (Some(host), _) => format!("in place of {}", safe(host)),
+        (Some(host), _) => format!("replaces {}", safe(host)),
         (None, name) => or_dash(Some(name)),
     };
     vec![
@@ -267,16 +264,13 @@ async fn revoke(args: &HostTokensRevoke, global: &Global) -> Result<(), Failure>
     let tokens = client.join_tokens().await?;
     let token = tokens.items.iter().find(|token| token.id == args.id);
     let token = token.ok_or_else(|| {
-        Failure::new(Kind::NotFound, format!("there is no join token {}", safe(&args.id)))
-            .hint("muster hosts tokens list shows which there are.")
+        Failure::new(Kind::NotFound, format!("join token {} not found", safe(&args.id)))
+            .hint("See `muster hosts tokens list`.")
     })?;
     if !args.yes {
         let id = &token.id;
-        confirm(&format!(
-            "Revoke join token {id}, which is {}: no machine can join with it any more.",
-            token.state
-        ))?;
+        confirm(&format!("Revoke join token {id} ({}): machines can no longer join with it.", token.state))?;
     }
     client.revoke_join_token(&args.id).await?;
-    output::line(&format!("Join token {} is revoked.", safe(&args.id)))
+    output::line(&format!("Join token {} revoked.", safe(&args.id)))
 }

@@ -31,8 +31,8 @@ pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> 
     output::value(format, &created, || paste(&created), || vec![created.command.clone()])?;
     if ["//127.", "//localhost", "//[::1]"].iter().any(|here| created.command.contains(here)) {
         output::warning(
-            "this command works on the server's own machine only. Start the server with --public-url \
-             https://NAME-OR-ADDRESS:5050, as machines reach it, and add the host again",
+            "this command only works on the server's own machine. Start the server with a --public-url \
+             https://NAME-OR-ADDRESS:5050 that hosts can reach, and add the host again",
         );
     }
     let is_for_people = format == Format::Table && io::stdout().is_terminal();
@@ -51,7 +51,7 @@ pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> 
 
 fn paste(created: &CreatedJoinToken) -> String {
     format!(
-        "Run this on the machine, as root. It works once, until {}; it is shown only now.\n\n  {}\n",
+        "Run this on the machine, as root. It is single-use, expires at {} and is shown only once.\n\n  {}\n",
         created.item.expires_at, created.command
     )
 }
@@ -78,8 +78,10 @@ async fn until_host(client: &Client, id: &str, until: Instant) -> Result<Host, F
             Err(Lost::Token(failure)) => return Err(failure),
         }
         if Instant::now() >= until {
-            let text = "the machine is no host with an engine that answers yet";
-            return Err(Failure::new(Kind::TimedOut, text).hint("muster hosts list shows how far it is."));
+            let text = "the host has not joined with a working container engine yet";
+            return Err(
+                Failure::new(Kind::TimedOut, text).hint("Check its progress with `muster hosts list`.")
+            );
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -106,9 +108,9 @@ async fn look(client: &Client, id: &str) -> Result<Seen, Lost> {
     let tokens = client.join_tokens().await?;
     let token = tokens.items.into_iter().find(|token| token.id == id);
     let over =
-        |kind, text: String| Lost::Token(Failure::new(kind, text).hint("Make another: muster hosts add"));
+        |kind, text: String| Lost::Token(Failure::new(kind, text).hint("Create another: muster hosts add"));
     match token {
-        None => Err(over(Kind::NotFound, format!("there is no join token {id} any more"))),
+        None => Err(over(Kind::NotFound, format!("join token {id} no longer exists"))),
         Some(JoinToken { used_by: Some(host), .. }) => {
             let host = client.host(&host).await?.value;
             Ok(Seen::Joined(Box::new(host)))
@@ -128,25 +130,25 @@ fn checklist(host: Option<&Host>) -> Vec<String> {
     };
     let Some(host) = host else {
         return vec![
-            step(false, String::new(), "the machine joins"),
-            step(false, String::new(), "its agent connects"),
-            step(false, String::new(), "its container engine answers"),
+            step(false, String::new(), "waiting for the machine to join"),
+            step(false, String::new(), "waiting for the agent to connect"),
+            step(false, String::new(), "waiting for the container engine"),
         ];
     };
     let is_online = host.state == "online";
     let from = or_dash(host.address.as_deref());
     let engine = host.engine.as_deref();
     let missing = match (is_online, engine) {
-        (true, None) => "its container engine answers: none does yet, install Docker or start it",
-        _ => "its container engine answers",
+        (true, None) => "waiting for the container engine; install or start Docker",
+        _ => "waiting for the container engine",
     };
     vec![
         step(true, format!("joined as {}", safe(&host.name)), ""),
         step(
             is_online,
             format!("connected from {from}, agent {}", safe(&host.agent_version)),
-            "its agent connects; without systemd, run there what joining printed",
+            "waiting for the agent to connect; without systemd, run the command printed by the join script",
         ),
-        step(is_online && engine.is_some(), format!("engine {} answers", or_dash(engine)), missing),
+        step(is_online && engine.is_some(), format!("engine {} is running", or_dash(engine)), missing),
     ]
 }

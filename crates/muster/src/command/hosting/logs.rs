@@ -53,7 +53,10 @@ fn wanted(args: &LogsArgs) -> Result<Wanted<'_>, Failure> {
         None => (args.what.as_str(), None),
     };
     if project.is_empty() || service.is_some_and(|name| name.is_empty() || name.contains('/')) {
-        return Err(Failure::usage(format!("{:?} is neither PROJECT nor PROJECT/SERVICE", args.what)));
+        return Err(Failure::usage(format!(
+            "invalid target {:?}; use PROJECT or PROJECT/SERVICE",
+            args.what
+        )));
     }
     let now = std::time::SystemTime::now();
     let since = args.since.as_deref().map(|text| moment("since", text, now)).transpose()?;
@@ -100,8 +103,8 @@ fn none_such(wanted: &Wanted<'_>, services: &[Service]) -> Result<(), Failure> {
     let failure = Failure::new(Kind::NotFound, format!("{what} has no replica {number}"));
     let numbers: Vec<String> = there.iter().map(u32::to_string).collect();
     Err(match numbers.is_empty() {
-        true => failure.hint("It has none at all."),
-        false => failure.hint(format!("There are: {}", numbers.join(", "))),
+        true => failure.hint("It has no replicas."),
+        false => failure.hint(format!("Available: {}", numbers.join(", "))),
     })
 }
 

@@ -36,7 +36,7 @@ async fn list(args: &ProjectsList, global: &Global) -> Result<(), Failure> {
         let list = client.projects().await?;
         let table = || {
             if list.items.is_empty() {
-                return "There is no project. Deploy one: muster deploy --file compose.yaml".to_owned();
+                return "No projects yet. Deploy one: muster deploy --file compose.yaml".to_owned();
             }
             let head = ["name", "services", "replicas", "deployment", "volumes", "created"];
             output::table(&head, list.items.iter().map(row))
@@ -97,17 +97,20 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let Some(limit) = limit else {
         let begun = client.remove_project(&project.name, args.volumes).await?;
         let text = match begun {
-            Some(one) => format!("deployment/{} stops the services of {name}; then run this again", one.id),
-            None => format!("project/{name} is removed, or its hosts remove what is left of it"),
+            Some(one) => format!(
+                "deployment/{} is stopping the services of {name}; run this again when it finishes",
+                one.id
+            ),
+            None => format!("project/{name} removed; its hosts may still be cleaning up"),
         };
         return output::line(&text);
     };
     let left = until_gone(&client, &project.name, args.volumes, Instant::now() + limit).await?;
     match left.as_slice() {
-        [] => output::line(&format!("project/{name} is removed")),
+        [] => output::line(&format!("project/{name} removed")),
         volumes => output::line(&format!(
-            "the services of project/{name} are removed; its volumes stay: {}. To remove them too: \
-             muster projects rm {name} --volumes",
+            "services of project/{name} removed; volumes kept: {}. To remove them too: muster projects rm \
+             {name} --volumes",
             volumes.join(", ")
         )),
     }
@@ -121,10 +124,10 @@ fn plan(project: &Project, with_volumes: bool) -> String {
     );
     let count = counted(project.services.len(), "service", "services");
     let fate = match with_volumes {
-        true => "its volumes are removed with all that is in them, and nothing brings that back",
-        false => "its volumes stay",
+        true => "its volumes and their data are permanently deleted",
+        false => "its volumes are kept",
     };
-    format!("Remove project {}: {count} stop ({services}); {fate} ({volumes}).", safe(&project.name))
+    format!("Remove project {}: {count} will stop ({services}); {fate} ({volumes}).", safe(&project.name))
 }
 
 /// Waits until nothing is left but volumes that stay; their names.
@@ -141,7 +144,7 @@ async fn until_gone(
             Ok(Some(deployment)) => {
                 let (_, end) = until_over(client, deployment, until).await?;
                 let next =
-                    "Its services go on stopping; run the command again to see to the end of the project.";
+                    "Its services are still stopping; run the command again to finish removing the project.";
                 end.map_err(|failure| if Instant::now() >= until { failure.hint(next) } else { failure })?;
             }
             Ok(None) => match client.project(name).await {
@@ -157,8 +160,8 @@ async fn until_gone(
             },
         }
         if Instant::now() >= until {
-            return Err(Failure::new(Kind::TimedOut, format!("not all of project {name} is removed yet"))
-                .hint("Its hosts go on; run the command again to see to its end."));
+            return Err(Failure::new(Kind::TimedOut, format!("project {name} is not fully removed yet"))
+                .hint("Its hosts are still cleaning up; run the command again to finish."));
         }
     }
 }
@@ -174,13 +177,13 @@ async fn away(client: &Client, left: &Project) -> Result<Option<Failure>, Failur
     }
     let names = places.into_iter().map(safe).collect::<Vec<_>>();
     let text = format!(
-        "nothing of project {} is wanted any more, and what is left of it is on {}, offline",
+        "project {} is marked for removal, but still has resources on offline hosts: {}",
         safe(&left.name),
         names.join(", ")
     );
     let forget: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();
     Ok(Some(Failure::new(Kind::TimedOut, text).hint(format!(
-        "It goes when they are back. If they do not come back: {}; then run this again.",
+        "Cleanup resumes when they reconnect. If they are permanently down: {}; then run this again.",
         forget.join(", ")
     ))))
 }

@@ -24,7 +24,7 @@ async fn list(args: &RegistriesList, global: &Global) -> Result<(), Failure> {
     let list = client(&args.connection, global)?.registries().await?;
     let table = || {
         if list.items.is_empty() {
-            return "There is no credential: hosts pull as anybody could. Set one: muster registries set"
+            return "No registry credentials; hosts pull anonymously. Set one: muster registries set"
                 .to_owned();
         }
         let rows = list.items.iter().map(|one| {
@@ -43,11 +43,7 @@ async fn set(args: RegistriesSet, global: &Global) -> Result<(), Failure> {
     let password = password(password_stdin, &user)?;
     let set = SetRegistry { registry, username: user, password };
     client.set_registry(&set).await?;
-    output::line(&format!(
-        "registry/{} is set: hosts pull as {} from now on",
-        safe(&set.registry),
-        safe(&set.username)
-    ))
+    output::line(&format!("registry/{} set: hosts now pull as {}", safe(&set.registry), safe(&set.username)))
 }
 
 async fn rm(args: &RegistriesRm, global: &Global) -> Result<(), Failure> {
@@ -55,12 +51,12 @@ async fn rm(args: &RegistriesRm, global: &Global) -> Result<(), Failure> {
     let list = client.registries().await?;
     let name = safe(&args.registry);
     if !list.items.iter().any(|one| one.registry == args.registry) {
-        return Err(Failure::new(Kind::NotFound, format!("there is no credential for {name}")));
+        return Err(Failure::new(Kind::NotFound, format!("no credential found for {name}")));
     }
-    let plan = format!("Remove the credential for {name}: hosts pull without it from now on.");
+    let plan = format!("Remove the credential for {name}: hosts will pull without it.");
     if agree(args.consent, &plan)? {
         client.remove_registry(&args.registry).await?;
-        output::line(&format!("registry/{name} is removed"))?;
+        output::line(&format!("registry/{name} removed"))?;
     }
     Ok(())
 }

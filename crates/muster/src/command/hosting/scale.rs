@@ -15,7 +15,7 @@ pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), F
     let wanted = args.counts.iter().map(|text| wanted(text)).collect::<Result<Vec<_>, _>>()?;
     if limit.is_none() && wanted.len() > 1 {
         return Err(Failure::usage(
-            "several services are scaled one after the other, so leave out --no-wait",
+            "--no-wait cannot be used with several services, which are scaled one at a time",
         ));
     }
     let client = client(&args.connection, global)?;
@@ -32,7 +32,7 @@ pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), F
     }
     for (project, name, count) in wanted {
         let begun = client.scale(project, name, Scale { replicas: count }).await?;
-        let nothing = format!("{project}/{name} has {} already", replicas(count));
+        let nothing = format!("{project}/{name} already has {}", replicas(count));
         deployments::finish(&client, args.output.format, begun, &nothing, limit).await?;
     }
     Ok(())
@@ -40,7 +40,7 @@ pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), F
 
 /// Reads `PROJECT/SERVICE=COUNT`.
 fn wanted(text: &str) -> Result<(&str, &str, u32), Failure> {
-    let wrong = || Failure::usage(format!("{text:?} is no number of replicas, write PROJECT/SERVICE=COUNT"));
+    let wrong = || Failure::usage(format!("invalid replica count {text:?}; use PROJECT/SERVICE=COUNT"));
     let (service, count) = text.split_once('=').ok_or_else(wrong)?;
     let (project, name) = parts(service, "service")?;
     Ok((project, name, count.parse().map_err(|_| wrong())?))
@@ -76,8 +76,8 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
         let (what, next) = match args.to {
             Some(number) => (format!("release {number}"), "lists them."),
             None => (
-                "earlier release that served".to_owned(),
-                "lists all; --to goes to one of them all the same. Or deploy other files.",
+                "earlier successful release".to_owned(),
+                "lists all releases; choose one with --to, or deploy different files.",
             ),
         };
         Failure::new(Kind::NotFound, format!("{project}/{name} has no {what}"))
@@ -90,7 +90,7 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
     }
     let to = Rollback { to: Some(target.number), message: args.message.unwrap_or_default() };
     let begun = client.roll_back(project, name, &to).await?;
-    let nothing = format!("{project}/{name} runs {} already", told(target));
+    let nothing = format!("{project}/{name} already runs {}", told(target));
     deployments::finish(&client, args.output.format, begun, &nothing, limit).await
 }
 
@@ -125,8 +125,8 @@ pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;
     let plan = format!(
-        "Remove {}: its {} stop; its volumes stay. If the project's files still name it, the next deployment brings it \
-         back.",
+        "Remove {}: its {} will stop; its volumes are kept. The next deployment recreates it if it is \
+         still in the Compose files.",
         full_name(&service),
         replicas(service.wanted)
     );
@@ -134,7 +134,7 @@ pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure
         return Ok(());
     }
     let begun = client.remove_service(project, name).await?;
-    deployments::finish(&client, args.output.format, begun, "nothing of it runs", limit).await
+    deployments::finish(&client, args.output.format, begun, "no replicas are running", limit).await
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     let table = || {
         if list.items.is_empty() {
             let project = safe(project);
-            return format!("{project} has no secret. Set one: muster secrets set {project}/NAME");
+            return format!("{project} has no secrets. Set one: muster secrets set {project}/NAME");
         }
         let head = ["name", "version", "size", "used by", "set", "by"];
         output::table(&head, list.items.iter().map(row))
@@ -51,11 +51,9 @@ async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
 /// Secrets belong to projects, and none was named.
 async fn which(client: &Client) -> Result<Failure, Failure> {
     let all: Vec<_> = client.projects().await?.items.iter().map(|project| safe(&project.name)).collect();
-    let failure = Failure::usage("of which project?");
+    let failure = Failure::usage("a project is required");
     Ok(match all.is_empty() {
-        true => {
-            failure.hint("There is none yet: muster secrets set PROJECT/NAME makes one with a secret in it.")
-        }
+        true => failure.hint("No projects yet; muster secrets set PROJECT/NAME creates one with a secret."),
         false => failure.hint(format!("muster secrets list PROJECT, with one of: {}", all.join(", "))),
     })
 }
@@ -76,9 +74,7 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let content = read_secret(&args.secret, args.from_file.as_deref())?;
     client.set_secret(project, name, &SetSecret { content: STANDARD.encode(content) }).await?;
-    output::line(&format!(
-        "secret/{project}/{name} is set; services that run get it with their next deployment"
-    ))
+    output::line(&format!("secret/{project}/{name} set; running services get it on their next deployment"))
 }
 
 /// The bytes as they are: a line end at the end of a file belongs to it. What is typed has none.
@@ -105,7 +101,7 @@ pub(crate) fn read_secret(name: &str, from_file: Option<&Path>) -> Result<Vec<u8
     }
     match bytes.len() as u64 {
         0 => Err(Failure::usage("the content is empty, so nothing was set")),
-        length if length > MAX_BYTES => Err(Failure::new(Kind::Content, "a secret has at most 512 KiB")),
+        length if length > MAX_BYTES => Err(Failure::new(Kind::Content, "a secret must be at most 512 KiB")),
         _ => Ok(bytes),
     }
 }
@@ -120,13 +116,14 @@ async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {
     let users = match secret.used_by.is_empty() {
         true => "no service uses it".to_owned(),
         false => format!(
-            "what runs of {} keeps it, and a deployment that names it is refused until it is set again",
+            "running replicas of {} keep it; deployments that reference it are rejected until it is set \
+             again",
             secret.used_by.join(", ")
         ),
     };
     if agree(args.consent, &format!("Remove secret {project}/{name}: {users}."))? {
         client.remove_secret(project, name).await?;
-        output::line(&format!("secret/{project}/{name} is removed: {users}"))?;
+        output::line(&format!("secret/{project}/{name} removed: {users}"))?;
     }
     Ok(())
 }

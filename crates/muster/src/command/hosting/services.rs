@@ -32,7 +32,7 @@ async fn list(args: &ServicesList, global: &Global) -> Result<(), Failure> {
         let mut list = client.services(args.project()).await?;
         list.items.sort_by(|one, other| (&one.project, &one.name).cmp(&(&other.project, &other.name)));
         let table = || match list.items.is_empty() {
-            true => "There is no service. Deploy one: muster deploy --file compose.yaml".to_owned(),
+            true => "No services yet. Deploy one: muster deploy --file compose.yaml".to_owned(),
             false => output::table(&HEAD, list.items.iter().map(service_row)),
         };
         output::value(args.output.format, &list, table, || list.items.iter().map(full_name).collect())
@@ -76,14 +76,16 @@ fn details(service: &Service) -> String {
     ]);
     if service.replicas.is_empty() && service.release.is_none() {
         let project = safe(&service.project);
-        return format!("{head}\n\nIt has never run: muster deployments list -p {project} says why.");
+        return format!(
+            "{head}\n\nThe service has never run; see why with muster deployments list -p {project}."
+        );
     }
     if service.replicas.is_empty() {
         return head;
     }
     let mut text = format!("{head}\n\n{}", replicas(service.replicas.iter()));
     for replica in service.replicas.iter().filter(|replica| !replica.last_lines.is_empty()) {
-        text.push_str(&format!("\n\n{} printed last", label(replica)));
+        text.push_str(&format!("\n\nlast output of {}", label(replica)));
         text.extend(replica.last_lines.iter().map(|line| format!("\n  {}", safe(line))));
     }
     text
@@ -131,7 +133,7 @@ pub(crate) fn ps(args: &ServicesList, global: &Global) -> Result<(), Failure> {
             items.sort_by_key(|one| (&one.project, &one.service, one.number));
             let all = Replicas { items };
             let table = || match all.items.is_empty() {
-                true => "No replica is there.".to_owned(),
+                true => "No replicas.".to_owned(),
                 false => replicas(all.items.iter().copied()),
             };
             output::value(args.output.format, &all, table, || {

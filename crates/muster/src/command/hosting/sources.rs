@@ -51,8 +51,8 @@ pub(super) fn read(args: &ComposeArgs) -> Result<Sources, Failure> {
     let named = |name: &str| known.peek(name).filter(|value| !value.is_empty());
     let wanted = args.project.clone().or_else(|| named("COMPOSE_PROJECT_NAME"));
     if let Some(name) = wanted.as_deref().filter(|name| !model::service::is_name(name)) {
-        return Err(Failure::usage(format!("--project: {name:?} is no name of a project"))
-            .hint("It has small letters, digits, _ and - inside, and at most 55 characters."));
+        return Err(Failure::usage(format!("--project: invalid project name {name:?}"))
+            .hint("Use at most 55 lowercase letters and digits, with _ and - allowed in between."));
     }
     let texts = Texts { directory: &directory, read: RefCell::default(), failure: RefCell::default() };
     let mut reading = Reading { files: &files, texts, known: &known, profiles: args.profile.clone() };
@@ -87,8 +87,8 @@ fn found(start: &Path) -> Result<Vec<PathBuf>, Failure> {
         }
         prefix.push("..");
     }
-    Err(Failure::new(Kind::NotFound, format!("there is no {} here or in a directory above", NAMES[0]))
-        .hint("Name the Compose file with --file."))
+    Err(Failure::new(Kind::NotFound, format!("no {} found in this directory or its parents", NAMES[0]))
+        .hint("Specify the Compose file with --file."))
 }
 
 /// Paths that Compose files name are meant from here.
@@ -116,7 +116,7 @@ fn taken(source: impl Read, what: &str, limit: u64) -> Result<Vec<u8>, Failure> 
     let mut bytes = Vec::new();
     source.take(limit + 1).read_to_end(&mut bytes).map_err(|error| unreadable(what, &error))?;
     if bytes.len() as u64 > limit {
-        let text = format!("{} has more than {} KiB", safe(what), limit >> 10);
+        let text = format!("{} exceeds {} KiB", safe(what), limit >> 10);
         return Err(Failure::new(Kind::Content, text));
     }
     Ok(bytes)

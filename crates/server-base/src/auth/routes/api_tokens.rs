@@ -15,9 +15,9 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::{Body, PathPart, label};
 
-/// Lists API tokens: one's own, for administrators everybody's.
+/// Lists the caller's API tokens, or all tokens for administrators.
 #[utoipa::path(get, path = "/api-tokens", operation_id = "list_api_tokens", tag = "access",
-    responses((status = OK, description = "The tokens, the newest first.", body = ApiTokenList)))]
+    responses((status = OK, description = "The tokens, newest first.", body = ApiTokenList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     caller: Caller,
@@ -27,10 +27,10 @@ pub(super) async fn list(
     Ok(Json(ApiTokenList { items: tokens.into_iter().map(item).collect() }))
 }
 
-/// Makes an API token, which may do no more than its maker. For people: a program's token makes no other tokens.
+/// Creates an API token with at most the caller's role. Requires a login session, not an API token.
 #[utoipa::path(post, path = "/api-tokens", operation_id = "create_api_token", tag = "access",
     request_body = NewApiToken,
-    responses((status = CREATED, description = "The token, with its text, which is shown only now.",
+    responses((status = CREATED, description = "The token and its secret, which is shown only once.",
         body = CreatedApiToken)))]
 pub(super) async fn create(
     State(context): State<Context>,
@@ -41,7 +41,7 @@ pub(super) async fn create(
     let NewApiToken { label: wanted, role: wanted_role, expires_in } = new;
     let (label, role) = (label("label", &wanted)?, role("role", &wanted_role)?);
     if role > caller.role() {
-        let detail = format!("a token may do no more than its maker, who is {}", caller.role());
+        let detail = format!("a token's role cannot exceed that of its creator ({})", caller.role());
         return Err(ApiError::unprocessable(Some("role".to_owned()), detail));
     }
     let life = expires_in.map(|text| {
@@ -61,20 +61,20 @@ pub(super) async fn create(
     let entry = caller.entry("api-token.create", "api-token").with(None, Some(told));
     let new = store::NewApiToken { label, role, owner, hash: text.hash(), created_at, expires_at };
     let token = context.store.create_api_token(new, entry).await?;
-    tracing::info!(token = token.id.0, by = %caller.name(), "API token {} was made", token.id);
+    tracing::info!(token = token.id.0, by = %caller.name(), "API token {} created", token.id);
     Ok((StatusCode::CREATED, Json(CreatedApiToken { item: item(token), token: text.as_str().to_owned() })))
 }
 
-/// Revokes an API token: one's own, for administrators anybody's. It is worth nothing at once.
+/// Revokes an API token immediately. Only administrators can revoke other users' tokens.
 #[utoipa::path(delete, path = "/api-tokens/{id}", operation_id = "revoke_api_token", tag = "access",
     params(("id" = String, Path, description = "The token's id.")),
-    responses((status = NO_CONTENT, description = "It is worth nothing any more; its streams end.")))]
+    responses((status = NO_CONTENT, description = "Revoked. The token's open streams are closed.")))]
 pub(super) async fn revoke(
     State(context): State<Context>,
     caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<StatusCode, ApiError> {
-    let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a token is a number"))?;
+    let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = ApiTokenId(number);
     let token = context.store.api_token(id).await?;
     // Another's token is as good as none to whoever may not see it.
@@ -84,7 +84,7 @@ pub(super) async fn revoke(
     }
     context.store.revoke_api_token(id, caller.entry("api-token.revoke", "api-token")).await?;
     context.access_was_taken();
-    tracing::info!(token = id.0, by = %caller.name(), "API token {id} was revoked");
+    tracing::info!(token = id.0, by = %caller.name(), "API token {id} revoked");
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -30,7 +30,7 @@ const MAX_NAME: usize = 256;
 
 /// Logs in.
 #[utoipa::path(post, path = "/session", operation_id = "log_in", tag = "access", request_body = Login, security(()),
-    responses((status = OK, description = "The session. The cookie is set unless a token was asked for.",
+    responses((status = OK, description = "The session. Sets the cookie unless a token was requested.",
         body = Session)))]
 pub(super) async fn log_in(
     State(context): State<Context>,
@@ -106,7 +106,7 @@ async fn verify(
         _ => {
             // The name that was tried may be a password typed into the wrong field.
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(%address, "a login from {address} failed");
+            tracing::warn!(%address, "failed login from {address}");
             Err(ApiError::wrong_login())
         }
     }
@@ -120,7 +120,7 @@ fn cookie(context: &Context, client: Client, value: &str, lifetime: Duration) ->
     value.into_iter().map(|value| (header::SET_COOKIE, value)).collect()
 }
 
-/// Says who is logged in.
+/// Shows the current session.
 #[utoipa::path(get, path = "/session", operation_id = "show_session", tag = "access",
     responses((status = OK, description = "The session.", body = Session)))]
 pub(super) async fn show(caller: Caller) -> Json<Session> {
@@ -139,7 +139,7 @@ pub(super) async fn show(caller: Caller) -> Json<Session> {
 
 /// Logs out.
 #[utoipa::path(delete, path = "/session", operation_id = "log_out", tag = "access",
-    responses((status = NO_CONTENT, description = "The session has ended.")))]
+    responses((status = NO_CONTENT, description = "Logged out.")))]
 pub(super) async fn log_out(
     State(context): State<Context>,
     client: Client,
@@ -152,10 +152,10 @@ pub(super) async fn log_out(
     Ok((StatusCode::NO_CONTENT, cookie(&context, client, "", Duration::ZERO)).into_response())
 }
 
-/// Changes one's own password and ends one's other sessions.
+/// Changes the caller's password and revokes their other sessions.
 #[utoipa::path(post, path = "/session/password", operation_id = "change_own_password", tag = "access",
     request_body = PasswordChange,
-    responses((status = NO_CONTENT, description = "The new password is in force.")))]
+    responses((status = NO_CONTENT, description = "Password changed.")))]
 pub(super) async fn change_password(
     State(context): State<Context>,
     client: Client,

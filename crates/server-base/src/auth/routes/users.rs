@@ -16,9 +16,9 @@ use crate::http::problem::ApiError;
 use crate::http::request::{Body, PathPart};
 use crate::http::version::{IfMatch, Tagged};
 
-/// Lists users. For administrators.
+/// Lists users. Requires the admin role.
 #[utoipa::path(get, path = "/users", operation_id = "list_users", tag = "access",
-    responses((status = OK, description = "Every user by name.", body = AccountList)))]
+    responses((status = OK, description = "All users, sorted by name.", body = AccountList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     caller: Caller,
@@ -28,7 +28,7 @@ pub(super) async fn list(
     Ok(Json(AccountList { items: users.into_iter().map(|user| account(user, None)).collect() }))
 }
 
-/// Shows a user. For administrators.
+/// Shows a user. Requires the admin role.
 #[utoipa::path(get, path = "/users/{name}", operation_id = "show_user", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = OK, description = "The user, with its version as ETag.", body = Account)))]
@@ -42,9 +42,9 @@ pub(super) async fn show(
     Ok(Tagged(user.version, Json(account(user, None))))
 }
 
-/// Makes a user. For administrators who are logged in.
+/// Creates a user. Requires an admin login session.
 #[utoipa::path(post, path = "/users", operation_id = "create_user", tag = "access", request_body = NewAccount,
-    responses((status = CREATED, description = "The user. A password that was made is shown only now.",
+    responses((status = CREATED, description = "The user. A generated password is shown only once.",
         body = Account)))]
 pub(super) async fn create(
     State(context): State<Context>,
@@ -67,15 +67,15 @@ pub(super) async fn create(
     let entry = caller.entry("user.create", format!("user/{name}"));
     let new = NewUser { name, role, password_hash, created_at: clock::now() };
     let user = context.store.create_user(new, entry).await?;
-    tracing::info!(user = %user.name, by = %caller.name(), "user {} was made", user.name);
+    tracing::info!(user = %user.name, by = %caller.name(), "user {} created", user.name);
     Ok((StatusCode::CREATED, Tagged(user.version, Json(account(user, shown)))))
 }
 
-/// Changes a user. For administrators who are logged in; a program may only disable.
+/// Updates a user. Requires an admin login session; an API token can only disable.
 #[utoipa::path(patch, path = "/users/{name}", operation_id = "change_user", tag = "access",
     request_body = AccountChange,
     params(("name" = String, Path, description = "The user's name.")),
-    responses((status = OK, description = "The user. A password that was made is shown only now.",
+    responses((status = OK, description = "The user. A generated password is shown only once.",
         body = Account)))]
 pub(super) async fn change(
     State(context): State<Context>,
@@ -104,14 +104,14 @@ pub(super) async fn change(
     let changed = context.store.change_user(name, change, expected, entry).await;
     let user = changed.map_err(or_unknown)?;
     context.access_was_taken();
-    tracing::info!(user = %user.name, by = %caller.name(), "user {} was changed", user.name);
+    tracing::info!(user = %user.name, by = %caller.name(), "user {} updated", user.name);
     Ok(Tagged(user.version, Json(account(user, shown))))
 }
 
-/// Removes a user. The user's sessions end and API tokens are revoked. For administrators.
+/// Removes a user. The user's sessions end and API tokens are revoked. Requires the admin role.
 #[utoipa::path(delete, path = "/users/{name}", operation_id = "delete_user", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
-    responses((status = NO_CONTENT, description = "The user is gone.")))]
+    responses((status = NO_CONTENT, description = "Deleted.")))]
 pub(super) async fn delete(
     State(context): State<Context>,
     caller: Caller,
@@ -122,7 +122,7 @@ pub(super) async fn delete(
     let entry = caller.entry("user.delete", format!("user/{name}"));
     context.store.delete_user(&name, expected, entry).await.map_err(or_unknown)?;
     context.access_was_taken();
-    tracing::info!(user = %name, by = %caller.name(), "user {name} was removed");
+    tracing::info!(user = %name, by = %caller.name(), "user {name} removed");
     Ok(StatusCode::NO_CONTENT)
 }
 
