@@ -10,9 +10,9 @@ import projects
 from labs import Lab
 from plane import Plane, join
 from witness import Foreign, Poller
-from world import check, wait_for
+from world import FULL, check, wait_for
 
-ENGINES = ("20", "28")
+ENGINES = ("20", "28") if FULL else ("20",)
 numbers = itertools.count(1)
 
 
