@@ -3,6 +3,7 @@
 
 mod access;
 mod assignments;
+mod availability;
 mod configs;
 mod hosting;
 mod labels;

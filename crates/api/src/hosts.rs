@@ -16,7 +16,7 @@ pub struct Host {
     pub state: String,
     /// When it entered this state, RFC 3339; `null` if it never connected.
     pub since: Option<String>,
-    /// `normal` or `cordoned` (no new replicas).
+    /// `normal`, `cordoned` (no new replicas), `draining` or `maintenance`.
     pub mode: String,
     /// Whether removals are suspended after the server was restored from a backup. The host only creates and
     /// updates until an operator clears this.

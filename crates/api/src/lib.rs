@@ -6,6 +6,7 @@ pub mod agents;
 pub mod api_tokens;
 pub mod assignments;
 pub mod audit;
+pub mod availability;
 pub mod client;
 pub mod config_secrets;
 pub mod configs;

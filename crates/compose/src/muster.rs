@@ -62,6 +62,7 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
+            "keep_replacement" => placement.keep_replacement = value.boolean(problems).unwrap_or(false),
             "host" => {
                 let Some(text) = value.text(problems) else { continue };
                 match name::label(&text, 255) {
@@ -89,7 +90,7 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 Some(text) => problems.error(&value, format!("{} is not a valid label key", shown(&text))),
                 None => {}
             },
-            _ => unsupported(&value, &key, &[], &["host", "selector", "spread"], problems),
+            _ => unsupported(&value, &key, &[], &["host", "selector", "spread", "keep_replacement"], problems),
         }
     }
 }

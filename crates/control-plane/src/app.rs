@@ -82,7 +82,7 @@ impl App {
             sealer.clone(),
             hub.clone(),
             &config.data_dir,
-            config.ranges,
+            (config.ranges, config.timers),
         )
         .await?;
         let certificates = certificates.map(Arc::new);

@@ -49,6 +49,10 @@ pub struct RawConfig {
     /// `--rollout-patience`: how long a rollout waits for agents that left before they answered, such as `5m`; 0: without
     /// end, where nobody else of the batch is left.
     pub rollout_patience: String,
+    /// `--host-offline-after`: silence after which a host leaves routes and DNS.
+    pub host_offline_after: String,
+    /// `--failover-after`: time offline after which its stateless replicas start elsewhere.
+    pub failover_after: String,
     /// `--public-metrics`: `/metrics` needs no token.
     pub public_metrics: bool,
     /// The server's version, as the API and the database tell it.
@@ -73,6 +77,7 @@ pub struct Config {
     pub(crate) max_agents: Option<u64>,
     pub(crate) agent_expiry: Option<Duration>,
     pub(crate) rollout_patience: Option<Duration>,
+    pub(crate) timers: hosting::Timers,
     pub(crate) public_metrics: bool,
     pub(crate) version: String,
     /// Where addresses of containers and of hosts come from.
@@ -146,6 +151,8 @@ impl RawConfig {
             max_agents: 0,
             agent_expiry: "30d".to_owned(),
             rollout_patience: "5m".to_owned(),
+            host_offline_after: "60s".to_owned(),
+            failover_after: "2m".to_owned(),
             public_metrics: false,
             network_range: String::new(),
             mesh_range: String::new(),
@@ -193,6 +200,7 @@ impl RawConfig {
             max_agents: (self.max_agents > 0).then_some(self.max_agents),
             agent_expiry: duration("--agent-expiry", &self.agent_expiry)?,
             rollout_patience: duration("--rollout-patience", &self.rollout_patience)?,
+            timers: timers(&self.host_offline_after, &self.failover_after)?,
             public_metrics: self.public_metrics,
             version: self.version,
             ranges: Ranges {
@@ -306,6 +314,17 @@ fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigEr
         Some(Duration::ZERO) => Ok(None),
         Some(duration) => Ok(Some(duration)),
         None => wrong(flag, format!("invalid duration {text:?}; use one like 90s, 15m, 12h or 30d")),
+    }
+}
+
+fn timers(offline_after: &str, failover_after: &str) -> Result<hosting::Timers, ConfigError> {
+    let offline_after = duration("--host-offline-after", offline_after)?.unwrap_or_default();
+    if !(1..=600).contains(&offline_after.as_secs()) {
+        return wrong("--host-offline-after", "must be between 1s and 10m".to_owned());
+    }
+    match duration("--failover-after", failover_after)? {
+        Some(failover_after) => Ok(hosting::Timers { offline_after, failover_after }),
+        None => wrong("--failover-after", "must be at least 1s".to_owned()),
     }
 }
 

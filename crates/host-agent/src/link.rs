@@ -268,6 +268,10 @@ impl Link {
     }
 
     fn request(&self, frame: Frame<ToAgent>) {
+        if let ToAgent::Maintenance(order) = &frame.body {
+            let status = order.status(self.parts.seen.borrow().replicas.as_deref());
+            return self.parts.handle.answer(frame.id, host_proto::ToServer::MaintenanceStatus(status));
+        }
         if self.parts.requests.try_send(frame).is_err() {
             tracing::warn!("too many concurrent server requests; dropped one");
         }

@@ -24,6 +24,7 @@ pub use state::{HostRemoved, LeftVolume, NetSelftest, ReplicaStatus, SectionResu
 
 use crate::desired::DesiredState;
 use crate::frame::Body;
+use crate::maintenance::{Maintenance, MaintenanceStatus};
 
 macro_rules! messages {
     ($(#[$doc:meta])* $name:ident { $($(#[$what:meta])* $variant:ident($body:ty) = $kind:literal,)* }) => {
@@ -71,6 +72,8 @@ messages! {
         StateApplied(Box<StateApplied>) = "state_applied",
         /// How replicas stand, when that changed.
         ReplicaStatus(ReplicaStatus) = "replica_status",
+        /// How far a drain is (REQ-7).
+        MaintenanceStatus(MaintenanceStatus) = "maintenance_status",
         /// Lines that were asked for (REQ-3).
         LogsResult(LogsResult) = "logs_result",
         /// Lines of a subscription (REQ-3).
@@ -101,6 +104,8 @@ messages! {
         TokenRotate(TokenRotate) = "token_rotate",
         /// What the host should run (STATE-1).
         DesiredState(Box<DesiredState>) = "desired_state",
+        /// A drain order (REQ-7).
+        Maintenance(Maintenance) = "maintenance",
         /// Give me lines (REQ-3).
         LogsQuery(LogsQuery) = "logs_query",
         /// No more of them.

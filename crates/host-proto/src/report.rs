@@ -220,3 +220,18 @@ pub enum ItemState {
     #[serde(other)]
     Unknown,
 }
+
+impl ReplicaState {
+    /// Whether the container has a process, or is about to have one again.
+    pub const fn is_active(self) -> bool {
+        matches!(
+            self,
+            Self::Starting
+                | Self::Running
+                | Self::Unhealthy
+                | Self::Restarting
+                | Self::Removing
+                | Self::Stuck
+        )
+    }
+}

@@ -27,6 +27,9 @@ impl Trim for ToServer {
             Self::TokenRotated(rotated) => rotated.trim(),
             Self::StateApplied(applied) => applied.trim(),
             Self::ReplicaStatus(status) => status.trim(),
+            Self::MaintenanceStatus(status) => {
+                status.remaining.iter_mut().for_each(|it| shorten(it, crate::maintenance::MAX_REMAINING))
+            }
             Self::LogsResult(result) => result.trim(),
             Self::LogLines(lines) => lines.trim(),
             Self::LogsEnded(ended) => ended.trim(),

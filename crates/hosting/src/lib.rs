@@ -1,6 +1,7 @@
 //! The server side of hosting. One module is one feature, with its logic, routes and background task. `live` holds
 //! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
 
+mod availability;
 mod context;
 mod hosts;
 mod live;
@@ -18,12 +19,16 @@ use utoipa_axum::router::OpenApiRouter;
 pub use context::Context;
 use hosts::install::Agents;
 pub use hosts::routes::host_endpoint;
+pub use scheduler::failover::Timers;
 pub use services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
 use services::{Services, controller};
 
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().merge(hosts::routes::router()).merge(services::routes::router())
+    OpenApiRouter::new()
+        .merge(availability::routes::router())
+        .merge(hosts::routes::router())
+        .merge(services::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.
@@ -40,9 +45,10 @@ impl Runtime {
         sealer: Sealer,
         hub: Arc<Hub>,
         data_dir: &Path,
-        ranges: Ranges,
+        (ranges, timers): (Ranges, Timers),
     ) -> Result<Self, StoreError> {
-        let services = Services::load(store, sealer, hub, Arc::default(), ranges).await?;
+        let live = Arc::new(live::LiveHosts::load(&store, timers).await?);
+        let services = Services::load(store, sealer, hub, live, ranges).await?;
         Ok(Self { services, agents: Arc::new(Agents::new(data_dir, ranges.networks)) })
     }
 
@@ -53,6 +59,8 @@ impl Runtime {
 
     /// Starts the background tasks.
     pub fn start(&self, base: &server_base::Context) {
+        base.spawn(availability::task::watch(self.services.clone()));
+        base.spawn(availability::task::sample_usage(self.services.clone()));
         if let Some(queue) = self.services.take_queue() {
             tokio::spawn(controller::run(self.services.clone(), queue, base.stopping.clone()));
         }

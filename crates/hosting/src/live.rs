@@ -1,6 +1,8 @@
 //! In-memory state of hosts: their connections and latest reports. Everything durable is in the store.
 
 pub(crate) mod known;
+mod outages;
+pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,6 +18,7 @@ use host_proto::server::{Admission, Pace};
 use host_proto::{Frame, Moment, ToServer};
 use model::UnixMillis;
 use model::hosting::Subnet;
+use scheduler::failover::{Monitor, Timers};
 use scheduler::{Closed, Drained, Presence, Routes, Taken};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -25,8 +28,6 @@ use self::known::{Asked, Known, Own};
 use server_base::events::Hub;
 use server_base::lock;
 
-/// A host that was silent for so long is offline (OFF-1).
-pub(crate) const OFFLINE_AFTER: Duration = Duration::from_secs(60);
 /// So many messages of others wait for a connection at most.
 const ERRANDS: usize = 256;
 
@@ -35,6 +36,9 @@ const ERRANDS: usize = 256;
 pub(crate) struct LiveHosts {
     hosts: Mutex<BTreeMap<HostId, Entry>>,
     started: Instant,
+    pub(crate) timers: Timers,
+    monitor: Mutex<Monitor>,
+    pub(crate) usage: Mutex<usage::History>,
     /// A connection ended.
     ended: Notify,
 }
@@ -52,6 +56,8 @@ pub(crate) struct Entry {
     pub(crate) deciding: bool,
     pub(crate) ended: Option<Instant>,
     pub(crate) known: Known,
+    /// The features in the hello of this connection, once its reports are stored.
+    pub(crate) features: Option<Vec<String>>,
 }
 
 /// A connection.
@@ -141,7 +147,14 @@ pub(crate) struct ForDecisions {
 
 impl Default for LiveHosts {
     fn default() -> Self {
-        Self { hosts: Mutex::default(), started: Instant::now(), ended: Notify::new() }
+        Self {
+            hosts: Mutex::default(),
+            started: Instant::now(),
+            ended: Notify::new(),
+            timers: Timers::default(),
+            monitor: Mutex::default(),
+            usage: Mutex::default(),
+        }
     }
 }
 
@@ -157,7 +170,7 @@ impl LiveHosts {
         let Known { items, unknown, metrics, engine, cpu_used, skew_ms, degraded, alerts, .. } =
             entry.known.clone();
         Look {
-            online: entry.is_online(),
+            online: entry.is_online(self.timers),
             connected_at: entry.link.as_ref().map(|link| link.connected_at),
             heard_at: entry.link.as_ref().map(|link| link.heard.at()),
             address: entry.link.as_ref().map(|link| link.address),
@@ -185,10 +198,10 @@ impl LiveHosts {
     }
 
     fn presence_of(&self, entry: Option<&Entry>) -> Presence {
-        match entry.is_some_and(Entry::is_online) {
+        match entry.is_some_and(|it| it.is_online(self.timers)) {
             true => Presence::Online,
             // The clocks start when the server is up (OFF-4).
-            false if self.uptime() < OFFLINE_AFTER => Presence::Awaited,
+            false if self.uptime() < self.timers.offline_after => Presence::Awaited,
             false => Presence::Gone,
         }
     }
@@ -312,6 +325,7 @@ impl LiveHosts {
                 let _ = old.errands.try_send(Errand::Replaced);
             }
             entry.ended = None;
+            entry.features = None;
         });
         Tasks { errands: queue, changed }
     }
@@ -400,6 +414,7 @@ impl Entry {
             deciding: false,
             ended: None,
             known: Known::default(),
+            features: None,
         }
     }
 
@@ -411,18 +426,18 @@ impl Entry {
         self.link.is_some() && self.known.engine.is_none()
     }
 
-    fn is_online(&self) -> bool {
-        self.link.is_some() || self.ended.is_some_and(|ended| ended.elapsed() < OFFLINE_AFTER)
+    fn is_online(&self, timers: Timers) -> bool {
+        self.link.is_some() || self.ended.is_some_and(|ended| ended.elapsed() < timers.offline_after)
     }
 }
 
 /// Tells those who look at a host that it changed, and once more when a host that stays silent is offline. This holds
 /// nothing of a server that stops meanwhile but its hub.
-pub(crate) fn tell_of_silence(hub: &Arc<Hub>, id: &HostId, since: Instant) {
+pub(crate) fn tell_of_silence(hub: &Arc<Hub>, id: &HostId, offline_at: Instant) {
     hub.hosts_changed([id.to_string()]);
     let (hub, id) = (hub.clone(), id.to_string());
     tokio::spawn(async move {
-        tokio::time::sleep_until(since + OFFLINE_AFTER).await;
+        tokio::time::sleep_until(offline_at).await;
         hub.hosts_changed([id]);
     });
 }

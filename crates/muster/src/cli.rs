@@ -207,6 +207,12 @@ pub(crate) struct CommonArgs {
     /// How long a rollout waits for agents that disconnect before responding (90s, 15m, 12h); 0 for no limit
     #[arg(long, env = "MUSTER_ROLLOUT_PATIENCE", default_value = "5m", value_name = "DURATION")]
     pub(crate) rollout_patience: String,
+    /// Silence after which a host is offline and leaves routes and DNS (1s to 10m)
+    #[arg(long, env = "MUSTER_HOST_OFFLINE_AFTER", default_value = "60s", value_name = "DURATION")]
+    pub(crate) host_offline_after: String,
+    /// Time offline after which a host's stateless replicas start on other hosts
+    #[arg(long, env = "MUSTER_FAILOVER_AFTER", default_value = "2m", value_name = "DURATION")]
+    pub(crate) failover_after: String,
     /// Address pool for project networks, /16 or larger
     #[arg(long, env = "MUSTER_NETWORK_RANGE", default_value = control_plane::config::DEFAULT_NETWORK_RANGE, value_name = "CIDR")]
     pub(crate) network_range: String,

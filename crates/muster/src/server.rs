@@ -58,6 +58,8 @@ pub(crate) fn with_common(raw: RawConfig, common: &CommonArgs) -> RawConfig {
         max_agents: common.max_agents,
         agent_expiry: common.agent_expiry.clone(),
         rollout_patience: common.rollout_patience.clone(),
+        host_offline_after: common.host_offline_after.clone(),
+        failover_after: common.failover_after.clone(),
         network_range: common.network_range.clone(),
         mesh_range: common.mesh_range.clone(),
         ..raw

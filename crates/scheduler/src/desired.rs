@@ -10,7 +10,7 @@ mod uploads;
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{
-    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume,
+    DesiredRun, DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume,
     VolumeOrigin, VolumeState,
 };
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
@@ -71,6 +71,8 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     state.mode = match world.host.mode {
         HostMode::Normal => Mode::Normal,
         HostMode::Cordoned => Mode::Cordoned,
+        HostMode::Draining => Mode::Draining,
+        HostMode::Maintenance => Mode::Maintenance,
     };
     state.gc = Gc::default();
     state.dns = Dns { domain: DOMAIN.to_owned(), ttl_s: TTL_S, ..Dns::default() };
@@ -124,7 +126,13 @@ fn add_project(
     for replica in &running {
         let Some(release) = project.release_of(replica) else { continue };
         let Some(service) = project.services.iter().find(|it| it.id == replica.service_id) else { continue };
-        let built = replicas::replica(project, service, release, replica, world.host);
+        let mut built = replicas::replica(project, service, release, replica, world.host);
+        if world.host.mode == HostMode::Maintenance
+            && built.spec.desired == DesiredRun::Running
+            && crate::mobility::stops_now(project, service, replica)
+        {
+            built.spec.desired = DesiredRun::Stopped;
+        }
         state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
         state.replicas.push(built.spec);
     }

@@ -293,11 +293,12 @@ fn refusal(
         return Some(Refusal::NotNamed { wanted: wanted.clone() });
     }
     match view.presence {
+        Presence::Online if view.failed_over => return Some(Refusal::Awaited),
         Presence::Online => {}
         Presence::Awaited => return Some(Refusal::Awaited),
         Presence::Gone => return Some(Refusal::Offline),
     }
-    if host.mode == HostMode::Cordoned {
+    if host.mode != HostMode::Normal {
         return Some(Refusal::Cordoned);
     }
     if host.facts.docker.is_none() {

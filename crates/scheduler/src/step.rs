@@ -3,6 +3,7 @@
 //! time and remembers nothing, so a server that starts again goes on where the last one was.
 
 mod advance;
+mod relocate;
 mod settle;
 
 use std::collections::BTreeMap;
@@ -192,6 +193,11 @@ struct Look<'a> {
 impl Look<'_> {
     /// Whether a replica is what is wanted.
     fn is_current(&self, replica: &Replica) -> bool {
+        self.runs_wanted(replica) && self.eviction(replica).is_none()
+    }
+
+    /// Whether a replica runs the wanted container, on whichever host.
+    fn runs_wanted(&self, replica: &Replica) -> bool {
         let hash = |release: &Release| release.container_hash.clone();
         let (is, wanted) = (self.world.release_of(replica).map(hash), self.wanted.release.map(hash));
         is.is_some() && is == wanted

@@ -52,6 +52,8 @@ pub struct HostView {
     pub host: Host,
     /// Whether it can be told anything.
     pub presence: Presence,
+    /// It was offline for so long that its stateless replicas run elsewhere (OFF-2).
+    pub failed_over: bool,
     /// It is connected, and no container engine answers there.
     pub engine_down: bool,
     /// How many replicas of all projects it has.

@@ -42,6 +42,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         host,
         presence: Presence::Online,
         engine_down: false,
+        failed_over: false,
         replicas: 0,
         ports: BTreeMap::new(),
         foreign_ports: BTreeSet::new(),

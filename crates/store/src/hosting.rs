@@ -6,6 +6,7 @@
 
 pub mod counts;
 pub mod deploy;
+mod failover;
 pub mod files;
 pub mod host_logs;
 pub mod hosts;

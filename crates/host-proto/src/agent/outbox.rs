@@ -32,7 +32,10 @@ impl Outbox {
             ToServer::Metrics(metrics) => self.push_metrics(metrics),
             ToServer::LogLines(batch) => self.push_batch(batch),
             ToServer::StateApplied(_) | ToServer::ReplicaStatus(_) => self.states.push_back(frame),
-            ToServer::LogsResult(_) | ToServer::LogsEnded(_) | ToServer::HostLogsTail(_) => {
+            ToServer::LogsResult(_)
+            | ToServer::LogsEnded(_)
+            | ToServer::MaintenanceStatus(_)
+            | ToServer::HostLogsTail(_) => {
                 if self.results.len() < MAX_RESULTS {
                     self.results.push_back(frame);
                 }

@@ -29,6 +29,7 @@ impl Outbox {
         match frame.body {
             ToAgent::LogsQuery(_)
             | ToAgent::LogsCancel(_)
+            | ToAgent::Maintenance(_)
             | ToAgent::LogsSubscribe(_)
             | ToAgent::LogsAck(_)
             | ToAgent::LogsUnsubscribe(_) => self.requests.push_back(text),

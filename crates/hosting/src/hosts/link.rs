@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use host_proto::id::HostId;
-use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage};
+use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
 use host_proto::server::{Input, Output, Pace, Plan, Session, Settings};
 use host_proto::{Frame, Moment, Secret, ToServer};
 use model::{TokenHash, UnixMillis};
@@ -48,7 +48,14 @@ pub(crate) async fn serve(
     let id = arrival.link.host.id.clone();
     let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
     let started = Instant::now();
-    let session = Session::new(Moment(0), Settings { features: features(), ..Settings::default() });
+    let dead_ms = u64::try_from(services.live.timers.offline_after.as_millis()).unwrap_or(u64::MAX);
+    let intervals = Intervals {
+        dead_ms,
+        ping_ms: (dead_ms / 3).min(Intervals::default().ping_ms),
+        ..Intervals::default()
+    };
+    let session =
+        Session::new(Moment(0), Settings { features: features(), intervals, ..Settings::default() });
     let mut connection = Connection {
         services: services.clone(),
         id: id.clone(),
@@ -76,12 +83,12 @@ pub(crate) async fn serve(
     let _ = services.store.hosts_seen(vec![(id.clone(), connection.heard.at())]).await;
     if services.live.end(&id, number, silent_since) {
         tracing::info!(host = %id, "host {} disconnected", connection.arrival.link.host.name);
-        crate::live::tell_of_silence(&services.hub, &id, silent_since);
+        crate::live::tell_of_silence(&services.hub, &id, silent_since + services.live.timers.offline_after);
     }
 }
 
 fn features() -> Vec<String> {
-    ["deflate", "logs"].map(str::to_owned).to_vec()
+    ["deflate", "logs", "maintenance"].map(str::to_owned).to_vec()
 }
 
 struct Connection {
@@ -311,6 +318,7 @@ impl Connection {
             body @ (ToServer::LogsResult(_)
             | ToServer::LogLines(_)
             | ToServer::LogsEnded(_)
+            | ToServer::MaintenanceStatus(_)
             | ToServer::Error(_)) => {
                 self.asked.retain(|asked| !asked.is_closed());
                 // Whoever reads too slowly loses lines; the reader is told by a gap in the numbers.

@@ -1,7 +1,7 @@
 //! Routes for administering hosts, and the endpoint that host agents call.
 
 mod endpoint;
-mod hosts;
+pub(crate) mod hosts;
 
 use axum::Router;
 use axum::routing::{get, post};

@@ -26,7 +26,9 @@ impl Services {
             let here: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
             self.forget_replicas(id, &own, own.keys().filter(|it| !here.contains(it))).await?;
         }
-        self.heard_replicas(id, &hello.replicas).await
+        self.heard_replicas(id, &hello.replicas).await?;
+        self.live.with(id, |entry| entry.features = Some(hello.features.clone()));
+        Ok(())
     }
 
     /// The replicas that are meant to be on a host. What it says of others is neither kept nor written.
@@ -146,7 +148,7 @@ impl Services {
         self.forget_replicas(id, &own, lost.iter()).await
     }
 
-    async fn look_at_all_of(&self, id: &HostId) -> Result<(), StoreError> {
+    pub(crate) async fn look_at_all_of(&self, id: &HostId) -> Result<(), StoreError> {
         for rows in self.store.projects_on(id.clone()).await? {
             self.look_at(rows.project.id);
         }
@@ -159,6 +161,7 @@ impl Services {
         // An agent that does not say what its engine is said that when it connected.
         let told = engine.is_some() || !metrics.engine.up;
         let changed = self.live.with(id, |entry| {
+            server_base::lock(&self.live.usage).report(id, &metrics, &entry.known.reports, clock::now());
             entry.known.measure(metrics);
             let changed = told && entry.known.engine != engine;
             if changed {

@@ -4,7 +4,7 @@ mod project_files;
 mod projects;
 pub(crate) mod service_json;
 mod service_logs;
-mod services;
+pub(crate) mod services;
 
 use api::configs::ConfigProblem;
 use server_base::http::problem::ApiError;

@@ -55,6 +55,7 @@ impl Services {
             let live = self.live.for_decisions(&load.host.id);
             HostView {
                 presence: live.presence,
+                failed_over: self.live.monitor().is_failed_over(&load.host.id),
                 engine_down: live.engine_down,
                 replicas: load.replicas,
                 ports,

@@ -57,20 +57,33 @@ pub enum HostMode {
     Normal,
     /// It keeps what it has and gets nothing new.
     Cordoned,
+    /// It gets nothing new, and replicas that can move go to other hosts.
+    Draining,
+    /// It is draining, and what is left on it is stopped.
+    Maintenance,
 }
 
 impl HostMode {
+    /// Whether replicas move away from it.
+    pub const fn is_draining(self) -> bool {
+        matches!(self, Self::Draining | Self::Maintenance)
+    }
+
     /// The word in the API and in the database.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "normal",
             Self::Cordoned => "cordoned",
+            Self::Draining => "draining",
+            Self::Maintenance => "maintenance",
         }
     }
 
     /// The mode of a word.
     pub fn of(word: &str) -> Option<Self> {
-        [Self::Normal, Self::Cordoned].into_iter().find(|mode| mode.as_str() == word)
+        [Self::Normal, Self::Cordoned, Self::Draining, Self::Maintenance]
+            .into_iter()
+            .find(|mode| mode.as_str() == word)
     }
 }
 

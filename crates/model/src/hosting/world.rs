@@ -77,6 +77,11 @@ impl ProjectWorld {
         self.services.iter().find(|service| service.name == name)
     }
 
+    /// The service of a replica.
+    pub fn service_of(&self, replica: &Replica) -> Option<&Service> {
+        self.services.iter().find(|service| service.id == replica.service_id)
+    }
+
     /// The release of a replica.
     pub fn release_of(&self, replica: &Replica) -> Option<&Release> {
         self.releases.get(&replica.release_id)

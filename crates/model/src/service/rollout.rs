@@ -44,6 +44,9 @@ pub struct Placement {
     /// What a host must have left.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub reserve: Reservation,
+    /// After a failover the replacement stays, even if the original returns healthy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_replacement: bool,
 }
 
 /// Over what replicas are spread evenly, as far as hosts can take them. Written as Compose files have it.

@@ -25,6 +25,14 @@ pub(crate) enum HostsVerb {
     Show(HostsShow),
     /// Change a host's name, labels, allowed mount paths or cordon status
     Set(HostsSet),
+    /// Move a host's replicas to other hosts for maintenance
+    Drain(HostsDrain),
+    /// End a drain: stopped replicas start, and the host takes new ones
+    Undrain(HostsShow),
+    /// List unresponsive hosts with their countdown, or fail one over now
+    Failover(HostsFailover),
+    /// Declare an offline host dead and start its stranded replicas elsewhere
+    Fence(HostsFence),
     /// Remove a host with nothing scheduled on it; its containers are left running
     Rm(HostsRm),
     /// Show a host's recent errors and deployment steps, even if it is offline
@@ -186,6 +194,54 @@ pub(crate) struct HostTokensRevoke {
     /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts drain`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsDrain {
+    #[command(flatten)]
+    pub(crate) target: HostsShow,
+    /// After the moves, stop the replicas that cannot move, dependents first
+    #[arg(long, conflicts_with = "no_wait")]
+    pub(crate) stop: bool,
+    /// Do not wait for the drain to finish
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Maximum time to wait (90s, 15m, 12h); exit code 6 on timeout
+    #[arg(long, value_name = "DURATION", default_value = "15m")]
+    pub(crate) timeout: String,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+}
+
+/// `muster hosts failover`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsFailover {
+    /// Offline hosts whose stateless replicas should start elsewhere now
+    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    pub(crate) hosts: Vec<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts fence`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsFence {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Only move this project's replicas
+    #[arg(long, short, add = names(Noun::Project))]
+    pub(crate) project: Option<String>,
+    /// Also move services that have data, onto new, empty volumes; the old data stays on the host
+    #[arg(long)]
+    pub(crate) empty_volumes: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

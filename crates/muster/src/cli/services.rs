@@ -24,6 +24,8 @@ pub(crate) enum ServicesVerb {
     Show(ServicesShow),
     /// List a service's releases, newest first
     Releases(ServicesShow),
+    /// Explain why each replica is on its host, and whether it can fail over
+    Placement(ServicesShow),
     /// Set replica counts until the Compose files are next deployed
     Scale(ServicesScale),
     /// Roll back to an earlier release

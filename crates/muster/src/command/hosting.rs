@@ -1,6 +1,7 @@
 //! The commands about hosts and what runs on them. Reading order: [`sources`] (Compose files of this machine),
 //! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
 
+mod availability;
 mod deploy;
 mod deployments;
 mod hosts;

@@ -12,7 +12,8 @@ use crate::world::Presence;
 impl Look<'_> {
     /// What happens next for this service.
     pub(super) fn advance(&self, step: &mut Step, failed: &mut Failures) {
-        let replicas: Vec<&Replica> = self.world.replicas_of(&self.service.id).collect();
+        self.retire_abandoned(step);
+        let replicas: Vec<&Replica> = self.replicas().collect();
         for replica in &replicas {
             self.go_on(step, failed, replica);
         }
@@ -190,7 +191,7 @@ impl Look<'_> {
             old.iter().filter(|it| it.is_coming()).for_each(|it| self.dismiss(step, it));
             let staying: Vec<&Replica> =
                 old.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
-            if let Some(replica) = new.iter().find(|it| it.phase == Phase::Serving) {
+            if let Some(replica) = self.survivor(&new) {
                 // Surplus copies of the same number go with the old ones (OFF-3).
                 let surplus = new.iter().filter(|it| it.id != replica.id);
                 staying.into_iter().chain(surplus.copied()).for_each(|it| self.dismiss(step, it));
@@ -209,7 +210,7 @@ impl Look<'_> {
                     }
                 } else if !busy {
                     busy = true;
-                    match self.order() {
+                    match self.order_for(&staying) {
                         Order::StartFirst => self.add(step, failed, number, release, Phase::Starting),
                         // The one that serves on a host that is gone is not given up for one that cannot start there.
                         Order::StopFirst if staying.iter().any(|it| self.gone(it).is_some()) => {
@@ -250,20 +251,20 @@ impl Look<'_> {
     }
 
     fn replaces(&self, replica: &Replica) -> bool {
-        let replicas: Vec<&Replica> = self.world.replicas_of(&self.service.id).collect();
+        let replicas: Vec<&Replica> = self.replicas().collect();
         self.has_older(replica, &replicas)
     }
 
     /// Whether a new replica of the service is not ready yet.
     fn is_one_starting(&self) -> bool {
         let starts = |it: &Replica| it.phase == Phase::Starting && self.is_current(it);
-        self.world.replicas_of(&self.service.id).any(starts)
+        self.replicas().any(starts)
     }
 
     /// Replicas of the same number that are not gone.
     fn older(&self, replica: &Replica) -> Vec<&Replica> {
         let same = |it: &&Replica| it.number == replica.number && it.id != replica.id;
-        self.world.replicas_of(&self.service.id).filter(same).collect()
+        self.replicas().filter(same).collect()
     }
 
     /// Whether a replica replaces one that still runs.

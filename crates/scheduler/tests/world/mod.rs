@@ -1,6 +1,8 @@
 //! A made-up host with a virtual clock, and the control plane's part in it: decisions are written down as the store would.
 
+pub(crate) mod cluster;
 mod engine;
+mod wish;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,13 +17,12 @@ use model::hosting::{
     Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
     NetworkPlace, Phase, Project, ProjectWorld, Release, Replica, Service,
 };
-use model::service::{
-    Check, Condition, ContainerSpec, DEFAULT_NETWORK, Dependency, FORMAT, Health, Mount, MountSource,
-    NetworkSpec, Order, Placement, Port, Protocol, Scale, ServiceSpec, Shared, Update,
-};
+
 use scheduler::{Blocks, Change, HostView, HostWorld, Presence, desired_state, step};
 
 use self::engine::Engine;
+pub(crate) use self::wish::{Wish, spec};
+use self::wish::{mount, network};
 
 /// What becomes of containers of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,79 +41,6 @@ pub(crate) enum Fate {
 impl Fate {
     pub(crate) fn of(number: u8) -> Option<Self> {
         [Self::NoImage, Self::NeverHealthy, Self::Unhealthy, Self::Exits].get(usize::from(number)).copied()
-    }
-}
-
-pub(crate) fn spec(image: &str) -> Wish {
-    Wish(ServiceSpec {
-        format: FORMAT,
-        container: ContainerSpec::new(image.parse().unwrap()),
-        scale: Scale::Replicas { count: 1 },
-        placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None },
-        ports: Vec::new(),
-        depends_on: Vec::new(),
-        shared: Shared { networks: vec![network(false)], volumes: Vec::new() },
-        host_access: false,
-        image_pins: Default::default(),
-        one_shot: false,
-    })
-}
-
-fn network(internal: bool) -> NetworkSpec {
-    NetworkSpec { name: DEFAULT_NETWORK.to_owned(), internal, ..NetworkSpec::default() }
-}
-
-fn mount(volume: &str) -> Mount {
-    let source = MountSource::Volume { volume: volume.to_owned(), no_copy: false };
-    Mount { target: format!("/{volume}"), source, read_only: false, propagation: None, subpath: None }
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct Wish(ServiceSpec);
-
-impl Wish {
-    pub(crate) fn times(mut self, count: u32) -> Self {
-        self.0.scale = Scale::Replicas { count };
-        self
-    }
-
-    pub(crate) fn order(mut self, order: Order) -> Self {
-        self.0.update.order = order;
-        self
-    }
-
-    /// Nothing outside of its network is reached from it.
-    pub(crate) fn internal(mut self) -> Self {
-        self.0.shared.networks = vec![network(true)];
-        self
-    }
-
-    /// It mounts a volume, and does not say what that is.
-    pub(crate) fn unknown_volume(mut self, name: &str) -> Self {
-        self.0.container.mounts.push(mount(name));
-        self
-    }
-
-    pub(crate) fn one_shot(mut self) -> Self {
-        (self.0.one_shot, self.0.container.restart) = (true, model::service::Restart::Never);
-        self
-    }
-
-    pub(crate) fn checked(mut self) -> Self {
-        let check = Check::Exec { command: vec!["true".to_owned()] };
-        self.0.container.health = Some(Health { interval_ms: 1000, timeout_ms: 1000, ..Health::new(check) });
-        self
-    }
-
-    pub(crate) fn after(mut self, service: &str, condition: Condition) -> Self {
-        self.0.depends_on.push(Dependency { service: service.to_owned(), condition });
-        self
-    }
-
-    pub(crate) fn port(mut self, host: u16, container: u16) -> Self {
-        self.0.ports.push(Port { host, container, protocol: Protocol::Tcp, host_ip: None });
-        self
     }
 }
 
@@ -181,6 +109,7 @@ impl Sim {
             host,
             presence: Presence::Online,
             engine_down: false,
+            failed_over: false,
             replicas: 0,
             ports: BTreeMap::new(),
             foreign_ports: std::collections::BTreeSet::new(),

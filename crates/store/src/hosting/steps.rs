@@ -40,6 +40,8 @@ pub enum ProjectWrite {
     Deployment(DeploymentId, DeploymentState, Option<String>),
     /// A volume is to go with all that is in it; [`Store::volumes_gone`] forgets it once it is.
     Doom(VolumeId),
+    /// A volume on a dead host is given up. Its data is not deleted.
+    Abandon(VolumeId),
 }
 
 /// What a host says of a replica.
@@ -202,6 +204,9 @@ fn apply(
             db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), word, reason))?;
         }
         ProjectWrite::Deployment(id, state, reason) => advance(db, *id, *state, reason.as_deref(), now)?,
+        ProjectWrite::Abandon(id) => {
+            db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
+        }
         ProjectWrite::Doom(id) => {
             let sql = "UPDATE volume_place SET doomed = 1 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute([id.as_str()])?;

@@ -68,7 +68,11 @@ pub(super) async fn join(
                 // The machine that was this host before has no token any more, and must not hear another word.
                 context.services.live.forget(&host.id, "replaced by another machine");
             }
-            crate::live::tell_of_silence(&context.hub, &host.id, Instant::now());
+            crate::live::tell_of_silence(
+                &context.hub,
+                &host.id,
+                Instant::now() + context.services.live.timers.offline_after,
+            );
             let answer = JoinAnswer {
                 host_id: host.id.clone(),
                 name: host.name.clone(),

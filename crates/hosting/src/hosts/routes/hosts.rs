@@ -24,7 +24,7 @@ use server_base::http::version::{IfMatch, Tagged};
 use store::{HostChange, HostRemoved, Unless};
 
 use crate::context::Context;
-use crate::live::{Look, OFFLINE_AFTER};
+use crate::live::Look;
 use crate::services::routes::service_json::HostSeen;
 
 /// A join token lives so long unless somebody says otherwise (JOIN-9).
@@ -85,6 +85,7 @@ pub(super) async fn change(
     let host = context.store.change_host(host.id, change, expected, entry).await?;
     context.services.live.state_changed(&host.id);
     context.services.place_again();
+    context.services.look_at_all_of(&host.id).await?;
     context.hub.hosts_changed([host.id.to_string()]);
     Ok(Tagged(host.version, Json(told(&context, host).await?)).into_response())
 }
@@ -103,6 +104,7 @@ fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
     let mode = match mode {
         Some(word) => Some(
             HostMode::of(&word)
+                .filter(|mode| !mode.is_draining())
                 .ok_or_else(|| field("mode", format!("invalid mode {word:?}; use normal or cordoned")))?,
         ),
         None => None,
@@ -283,7 +285,7 @@ pub(super) async fn revoke_token(
     }
 }
 
-pub(super) async fn find(context: &Context, name: &str) -> Result<Host, ApiError> {
+pub(crate) async fn find(context: &Context, name: &str) -> Result<Host, ApiError> {
     let host = context.store.host(name).await?;
     host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
 }
@@ -359,7 +361,10 @@ async fn told(context: &Context, host: Host) -> Result<HostJson, ApiError> {
         ready: small(ready),
         generation: look.generation,
         in_sync: look.in_sync,
-        problems: problems(&host, &look, &replicas).into_iter().chain(volumes).collect(),
+        problems: problems(&host, &look, &replicas, context.services.live.timers.offline_after)
+            .into_iter()
+            .chain(volumes)
+            .collect(),
         clock_skew_ms: look.skew_ms,
         joined_at: rfc3339(host.joined_at),
         last_seen: look.heard_at.or(host.last_seen).map(rfc3339),
@@ -421,7 +426,7 @@ fn engine<'a>(host: &'a Host, look: &'a Look) -> Option<&'a DockerFacts> {
 }
 
 /// What is wrong with a host, the worst first.
-fn problems(host: &Host, look: &Look, replicas: &[Replica]) -> Vec<String> {
+fn problems(host: &Host, look: &Look, replicas: &[Replica], offline_after: Duration) -> Vec<String> {
     let mut problems = look.alerts.clone();
     match (look.connected_at, host.last_seen) {
         (Some(_), _) => {}
@@ -432,7 +437,7 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica]) -> Vec<String> {
         (None, Some(_)) => {
             problems.push("not connected; its containers keep running unchanged".to_owned());
         }
-        (None, None) if clock::now().since(host.joined_at) < OFFLINE_AFTER => {}
+        (None, None) if clock::now().since(host.joined_at) < offline_after => {}
         (None, None) => {
             problems.push(
                 "joined but never connected; check that its agent is running, and the agent log".to_owned(),

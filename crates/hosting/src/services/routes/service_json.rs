@@ -98,6 +98,13 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
     let host = hosts.get(&replica.host_id);
     let blindness = host.map_or_else(|| Some("its host was removed".to_owned()), HostSeen::blindness);
     let is_known = blindness.is_none();
+    let replaces = |it: &Replica| {
+        it.number == replica.number
+            && it.host_id != replica.host_id
+            && it.phase == Phase::Serving
+            && hosts.get(&it.host_id).is_some_and(HostSeen::is_known)
+    };
+    let is_replaced = !is_known && world.replicas_of(&service.id).any(replaces);
     let said = report.and_then(|it| {
         it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())
     });
@@ -112,7 +119,14 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
         project: world.project.name.clone(),
         service: service.name.clone(),
         number: replica.number,
-        state: if world.is_completed(replica) { "completed" } else { state(replica, is_known) }.to_owned(),
+        state: if world.is_completed(replica) {
+            "completed"
+        } else if is_replaced {
+            "replaced"
+        } else {
+            state(replica, is_known)
+        }
+        .to_owned(),
         phase: replica.phase.as_str().to_owned(),
         host: host_name(hosts, &replica.host_id),
         host_online: host.is_some_and(|host| host.presence == Presence::Online),

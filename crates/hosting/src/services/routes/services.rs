@@ -158,7 +158,7 @@ pub(super) async fn remove(
 }
 
 /// A service with all that belongs to its project.
-pub(super) async fn one(
+pub(crate) async fn one(
     context: &Context,
     project: &str,
     name: &str,

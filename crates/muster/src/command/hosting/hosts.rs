@@ -2,7 +2,7 @@
 
 use api::hosts::{ChangeHost, Host, JoinToken};
 
-use super::{bytes, counted, join, or_dash, page, watched};
+use super::{availability, bytes, counted, join, or_dash, page, watched};
 use crate::cli::{
     Global, HostTokensArgs, HostTokensList, HostTokensRevoke, HostTokensVerb, HostsArgs, HostsList, HostsLog,
     HostsRm, HostsSet, HostsShow, HostsVerb,
@@ -21,6 +21,10 @@ pub(crate) fn hosts(args: HostsArgs, global: &Global) -> Result<(), Failure> {
         HostsVerb::List(args) => runtime.block_on(list(&args, global)),
         HostsVerb::Show(args) => runtime.block_on(show(&args, global)),
         HostsVerb::Set(args) => runtime.block_on(set(args, global)),
+        HostsVerb::Drain(args) => runtime.block_on(availability::drain(&args, global)),
+        HostsVerb::Undrain(args) => runtime.block_on(availability::undrain(&args, global)),
+        HostsVerb::Failover(args) => runtime.block_on(availability::failover(&args, global)),
+        HostsVerb::Fence(args) => runtime.block_on(availability::fence(&args, global)),
         HostsVerb::Rm(args) => runtime.block_on(rm(&args, global)),
         HostsVerb::Log(args) => runtime.block_on(log(&args, global)),
         HostsVerb::Tokens(HostTokensArgs { verb: HostTokensVerb::List(args) }) => {
@@ -193,8 +197,8 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
         let verb = if host.replicas == 1 { "is" } else { "are" };
         let text = format!("cannot remove {name}: {count} {verb} scheduled on it");
         return Err(Failure::new(Kind::Conflict, text).hint(format!(
-            "See them with muster ps; remove their services, or deploy them elsewhere after muster hosts \
-             set {name} --cordon. If {name} is permanently down: muster hosts rm {name} --force"
+            "See them with muster ps; remove their services, or move them with muster hosts \
+             drain {name}. If {name} is permanently down: muster hosts rm {name} --force"
         )));
     }
     let lost = match args.force {

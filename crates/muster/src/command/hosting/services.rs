@@ -20,6 +20,7 @@ pub(crate) fn services(args: ServicesArgs, global: &Global) -> Result<(), Failur
         ServicesVerb::List(args) => runtime.block_on(list(&args, global)),
         ServicesVerb::Show(args) => runtime.block_on(show(&args, global)),
         ServicesVerb::Releases(args) => runtime.block_on(releases(&args, global)),
+        ServicesVerb::Placement(args) => runtime.block_on(super::availability::placement(&args, global)),
         ServicesVerb::Scale(args) => runtime.block_on(scale::scale(&args, global)),
         ServicesVerb::Rollback(args) => runtime.block_on(scale::rollback(args, global)),
         ServicesVerb::Rm(args) => runtime.block_on(scale::rm(&args, global)),

@@ -1,0 +1,93 @@
+//! The plan and the progress of a drain (R86).
+
+use std::time::Duration;
+
+use api::availability::{Drain, DrainItem};
+use host_proto::id::{HostId, ReplicaId};
+use host_proto::maintenance::{FEATURE, Maintenance};
+use host_proto::message::ToAgent;
+use host_proto::{Frame, ToServer};
+use model::hosting::{Host, HostMode, ProjectWorld, Replica};
+use scheduler::mobility::{Pin, is_stoppable, pin};
+use scheduler::{HostView, place};
+use store::StoreError;
+use tokio::sync::mpsc;
+
+use crate::live::Errand;
+use crate::services::Services;
+use crate::services::views::Wanted;
+
+/// How long a host may take to confirm a drain.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
+
+/// What a drain does with each replica that is on the host now.
+pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, StoreError> {
+    let (mut items, mut keep, mut drained) = (Vec::new(), Vec::new(), host.mode.is_draining());
+    for world in services.store.projects_on(host.id.clone()).await? {
+        let mut others = services.host_views(&Wanted::at_home(&world, true).everywhere()).await?;
+        others.retain(|view| view.host.id != host.id);
+        for replica in world.replicas.iter().filter(|it| it.host_id == host.id && !world.is_completed(it)) {
+            let (action, reason) = action(&world, replica, host, &others);
+            let running = replica.state().is_active();
+            let stops = host.mode == HostMode::Maintenance && is_stoppable(&world, replica);
+            match (action, stops) {
+                ("stay", false) => keep.push(replica.id.clone()),
+                (_, true) => drained &= !running,
+                _ => drained = false,
+            }
+            items.push(DrainItem {
+                project: world.project.name.clone(),
+                service: world.service_of(replica).map(|it| it.name.clone()).unwrap_or_default(),
+                number: replica.number,
+                action: action.to_owned(),
+                reason: reason.or_else(|| {
+                    services.waits_for(&replica.service_id).map(|it| format!("waiting for {it}"))
+                }),
+                running,
+            });
+        }
+    }
+    items.sort_by(|one, other| other.action.cmp(&one.action));
+    if drained && services.live.supports(&host.id, FEATURE) {
+        drained = confirms(services, &host.id, keep).await;
+    }
+    Ok(Drain { host: host.name.clone(), mode: host.mode.as_str().to_owned(), drained, items })
+}
+
+fn action(
+    world: &ProjectWorld,
+    replica: &Replica,
+    host: &Host,
+    others: &[HostView],
+) -> (&'static str, Option<String>) {
+    let staying = world.service_of(replica).zip(world.release_of(replica)).filter(|_| replica.stays());
+    let Some((service, release)) = staying else { return ("move", None) };
+    let placed = place(world, service, release, others, &[]);
+    match pin(world, replica, host) {
+        Some(pin) if pin != Pin::Singleton => ("stay", Some(pin.to_string())),
+        _ if others.is_empty() => ("stay", Some("there is no other host".to_owned())),
+        _ if placed.host.is_none() && !placed.soon => ("stay", Some(placed.why_not())),
+        Some(pin) => ("restart", Some(pin.to_string())),
+        None => ("move", None),
+    }
+}
+
+/// Sends the drain order (REQ-7); whether the host's engine runs nothing but `keep`.
+async fn confirms(services: &Services, host: &HostId, keep: Vec<ReplicaId>) -> bool {
+    let maintenance_id = server_base::random::number(1 << 48);
+    let order =
+        Frame::asking(maintenance_id.to_string(), ToAgent::Maintenance(Maintenance { maintenance_id, keep }));
+    let (sender, mut answers) = mpsc::channel(64);
+    services.live.errand(host, Errand::Ask(Box::new(order), Some(sender)));
+    let answer = async {
+        while let Some(answer) = answers.recv().await {
+            if let ToServer::MaintenanceStatus(status) = answer
+                && status.maintenance_id == maintenance_id
+            {
+                return status.remaining.is_some_and(|it| it.is_empty());
+            }
+        }
+        false
+    };
+    tokio::time::timeout(CONFIRM_WITHIN, answer).await.unwrap_or(false)
+}

@@ -1,0 +1,69 @@
+//! Background tasks: the failover clocks and the usage sampler.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scheduler::failover::Monitor;
+use server_base::tasks::every;
+use server_base::{clock, lock};
+use store::{AuditEntry, StoreError};
+
+use crate::live::usage;
+use crate::services::Services;
+
+const TICK: Duration = Duration::from_millis(500);
+
+/// Advances the failover clocks and acts on what changed.
+pub(crate) async fn watch(services: Arc<Services>) {
+    let mut applied = services.live.monitor().clone();
+    let mut ticks = every(TICK);
+    loop {
+        ticks.tick().await;
+        let current = services.live.tick();
+        match apply(&services, &applied, &current).await {
+            Ok(()) => applied = current,
+            Err(error) => tracing::error!(%error, "failed to record a host's outage; retrying"),
+        }
+    }
+}
+
+async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result<(), StoreError> {
+    if before.held_until().is_none() && after.held_until().is_some() {
+        let hosts = after.outages().len();
+        tracing::warn!("{hosts} hosts are silent; rescheduling is on hold (see muster hosts failover)");
+    }
+    let hosts: BTreeSet<_> = before.outages().keys().chain(after.outages().keys()).collect();
+    if hosts.iter().any(|id| before.is_reachable(id) != after.is_reachable(id)) {
+        services.live.connected().iter().for_each(|id| services.live.state_changed(id));
+    }
+    for id in hosts.into_iter().filter(|id| before.stage(id) != after.stage(id)) {
+        let failed_over = after.is_failed_over(id);
+        if failed_over != before.is_failed_over(id)
+            && let Some(host) = services.store.host(id.as_str()).await?
+        {
+            let (action, what) = match failed_over {
+                true => ("host.failover", "is still offline; starting its stateless replicas elsewhere"),
+                false => ("host.return", "is back; removing duplicate replicas"),
+            };
+            let entry = AuditEntry::of_system(clock::now(), action, format!("host/{}", host.name));
+            services.store.set_failed_over(id.clone(), failed_over, entry).await?;
+            tracing::warn!(host = %id, "host {} {what}", host.name);
+            services.place_again();
+        }
+        services.look_at_all_of(id).await?;
+        services.hub.hosts_changed([id.to_string()]);
+    }
+    Ok(())
+}
+
+/// Appends to the usage history.
+pub(crate) async fn sample_usage(services: Arc<Services>) {
+    let mut ticks = every(usage::INTERVAL);
+    loop {
+        ticks.tick().await;
+        let Ok(known) = services.store.service_marks().await else { continue };
+        let known: BTreeSet<_> = known.keys().map(|id| id.as_str()).collect();
+        lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
+    }
+}

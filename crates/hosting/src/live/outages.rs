@@ -1,0 +1,65 @@
+//! Feeds the state of connections to the failover monitor.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use host_proto::Moment;
+use host_proto::id::HostId;
+use scheduler::failover::{Monitor, Timers};
+use server_base::{clock, lock};
+use store::{Store, StoreError};
+
+use super::LiveHosts;
+
+impl LiveHosts {
+    /// Starts the clock of every stored host (OFF-4). A host that has failed over stays so until it connects.
+    pub(crate) async fn load(store: &Store, timers: Timers) -> Result<Self, StoreError> {
+        let mut monitor = Monitor::new(timers, Moment(0));
+        store.failed_over_hosts().await?.into_iter().for_each(|host| monitor.fail_over(host));
+        let live = Self { timers, monitor: Mutex::new(monitor), ..Self::default() };
+        for host in store.host_marks().await?.iter().filter(|it| it.was_here) {
+            live.with(&host.id, |_| ());
+        }
+        Ok(live)
+    }
+
+    pub(crate) fn monitor(&self) -> MutexGuard<'_, Monitor> {
+        lock(&self.monitor)
+    }
+
+    /// Whether routes and DNS may lead to a host (OFF-1, OFF-5).
+    pub(crate) fn is_reachable(&self, id: &HostId) -> bool {
+        self.monitor().is_reachable(id)
+    }
+
+    /// Whether a host is connected and announced a protocol feature.
+    pub(crate) fn supports(&self, id: &HostId, feature: &str) -> bool {
+        let hosts = lock(&self.hosts);
+        let features = hosts.get(id).filter(|it| it.link.is_some()).and_then(|it| it.features.as_ref());
+        features.is_some_and(|all| all.iter().any(|it| it == feature))
+    }
+
+    /// Advances the monitor and returns its new state.
+    pub(crate) fn tick(&self) -> Monitor {
+        let (now, wall) = (self.now(), clock::now());
+        let mut silent = BTreeMap::new();
+        let hosts = lock(&self.hosts);
+        for (id, entry) in hosts.iter() {
+            let silence = match &entry.link {
+                // A link that is still open has not timed out, even if the wall clock jumped.
+                Some(link) => wall.since(link.heard.at()).min(self.timers.offline_after * 9 / 10),
+                None => entry.ended.unwrap_or(self.started).elapsed(),
+            };
+            // A missed ping counts, so that hosts which were cut off together are seen together.
+            if entry.link.is_none() || entry.features.is_none() || silence > self.timers.offline_after / 2 {
+                let silence = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+                silent.insert(id.clone(), Moment(now.0.saturating_sub(silence)));
+            }
+        }
+        let responsive = hosts.len() - silent.len();
+        drop(hosts);
+        let mut monitor = self.monitor();
+        monitor.tick(now, &silent, responsive);
+        monitor.clone()
+    }
+}
