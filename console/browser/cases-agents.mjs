@@ -1,9 +1,9 @@
-// Agents and their configurations, driven against the mock: filters, columns, views, export, labels for one and many,
+// Agents and their configurations: filters, columns, views, export, labels for one and many,
 // bulk assignment, and on an agent's page drift, the difference, pinning and taking over what it runs.
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { signInTo } from './chromium.mjs';
-import { look, rowOf, signedIn, uidOf } from './steps.mjs';
+import { look, rowOf, signedIn, summary, uidOf } from './steps.mjs';
 
 async function saved(page, button) {
   const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: button }).click()]);
@@ -15,7 +15,7 @@ export const agentCases = [
     await signedIn(page, server);
     await page.locator('label', { hasText: 'Config' }).locator('select').selectOption('failed');
     await page.waitForURL(/config_state=failed/);
-    await page.getByRole('heading', { name: '1 of 10 agents matches.' }).waitFor();
+    await summary(page, '1 of 10 agents matches.');
     await rowOf(page, 4).getByText('batch 2').waitFor();
     await page.getByRole('button', { name: 'Columns' }).click();
     await page.getByLabel('Reason').check();
@@ -28,9 +28,9 @@ export const agentCases = [
     assert.equal(csv.split('\r\n').length, 3);
     assert.equal(JSON.parse(await saved(page, 'Export JSON'))[0].labels.env, 'staging');
     await page.goto(`${server.url}/agents?config=node`);
-    await page.getByRole('heading', { name: '2 of 10 agents match.' }).waitFor();
+    await summary(page, '3 of 10 agents match.');
     await page.getByRole('button', { name: 'Show agents with any configuration' }).click();
-    await page.getByRole('heading', { name: /^10 agents/ }).waitFor();
+    await summary(page, /^10 agents/);
   }],
 
   ['on a small screen nothing is dropped: what has no column is told in a second line, also a column that was asked for', async (page, server) => {
@@ -50,8 +50,8 @@ export const agentCases = [
   }, { width: 360, height: 740 }],
 
   ['a view is saved under a name, opened and deleted', async (page, server) => {
-    await signInTo(page, server, '/agents?state=silent');
-    await page.getByRole('heading', { name: '1 of 10 agents matches.' }).waitFor();
+    await signInTo(page, server, '/agents?state=disconnected');
+    await summary(page, '1 of 10 agents matches.');
     await page.getByRole('button', { name: 'Saved views' }).click();
     await page.getByLabel('Save filters and sort order as').fill('Quiet ones');
     await page.getByRole('button', { name: 'Save view' }).click();
@@ -78,7 +78,7 @@ export const agentCases = [
     await rowOf(page, 4).getByText('env=prod').waitFor();
     await page.getByRole('checkbox', { name: 'Select all rows on this page' }).check();
     await page.getByRole('button', { name: 'Select all 30 agents that match' }).waitFor({ state: 'detached' });
-  }, { extra: 20 }],
+  }, { workers: 20 }],
 
   ['marked agents are assigned by a label that they are given, all that a selector matches by the selector', async (page, server) => {
     await signedIn(page, server);
@@ -100,17 +100,21 @@ export const agentCases = [
   ['an agent shows what happened to it and who caused it, and its messages while somebody looks', async (page, server) => {
     await signInTo(page, server, `/agents/${uidOf(3)}`);
     const past = page.getByRole('region', { name: 'Timeline' });
-    await past.getByTitle('assignment.create').waitFor();
-    await past.getByText('by websocket from').waitFor();
+    await server.api('PATCH', '/assignments/2', { priority: 1 });
+    await page.reload();
+    await past.getByTitle('assignment.change').waitFor();
+    await past.getByText(/websocket/i).first().waitFor();
     await page.getByRole('button', { name: 'Edit labels' }).click();
     await page.getByLabel('One key=value per line').fill('env=canary');
     await page.getByRole('button', { name: /^Save labels of / }).click();
-    await past.getByTitle('agent.label').waitFor();
+    await past.getByText(/canary/).waitFor();
     await page.getByText('Live messages').click();
     await page.getByText('Waiting for the next message.').waitFor();
-    await page.getByText('a heartbeat').waitFor();
-    await page.getByText('412 bytes').click();
-    await page.getByRole('region', { name: /^message from agent of/ }).getByText('"health"').waitFor();
+    server.agent(3).send();
+    await page.getByText('a heartbeat').first().waitFor();
+    server.agent(3).update();
+    await page.locator('summary', { hasText: 'from agent' }).filter({ hasText: 'health' }).first().click();
+    await page.getByRole('region', { name: /^message from agent of/ }).getByText('"service.name"').waitFor();
     await look(page, 'an agent with its messages');
   }],
 

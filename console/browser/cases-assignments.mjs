@@ -1,19 +1,20 @@
-// Assignments, driven against the mock: whom one reaches before it is made, a rollout that moves by itself, one that
+// Assignments: whom one reaches before it is made, a rollout that moves by itself, one that
 // stops at the first fault, and every way on from there.
 import assert from 'node:assert/strict';
+import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { control, look, uidOf, write } from './steps.mjs';
+import { beforeNextPatch, look, rejected, summary, write } from './steps.mjs';
 
 const compose = '/new-assignment?config=node&selector=tier%3Dworker';
 
 export const assignmentCases = [
   ['whom an assignment reaches is known before the button, which says it; then it rolls out by itself', async (page, server) => {
     await signInTo(page, server, '/assignments');
-    await page.getByRole('heading', { name: '4 assignments: 1 with failed agents.' }).waitFor();
+    await summary(page, '4 assignments: 1 with failed agents.');
     await page.getByRole('button', { name: 'Assign a configuration' }).click();
     await page.getByLabel('Configuration').selectOption('node');
     await page.getByText('An empty selector matches every agent.').waitFor();
-    await page.getByText('assignment 1 (gateway, priority 0) comes first').waitFor();
+    await page.getByText(/assignment 1\b/).waitFor();
     await page.getByText('the supervisor restarts its Collector').waitFor();
     await page.getByText('No assigned configuration is replaced.').waitFor();
     const box = page.getByRole('combobox', { name: 'Agent selector' });
@@ -23,20 +24,22 @@ export const assignmentCases = [
     await box.press('Enter');
     await page.getByRole('option', { name: 'tier=worker' }).click();
     assert.equal(await box.inputValue(), 'tier=worker');
-    await page.getByRole('heading', { name: '20 of 20 agents that match would get node revision 2, in 10 batches of 2.' }).waitFor();
+    await summary(page, '20 of 20 agents that match would get node revision 2, in 10 batches of 2.');
     await page.reload();
     await page.getByLabel('Batch size (% of agents)').fill('25');
-    await page.getByRole('heading', { name: 'in 4 batches of 5.' }).waitFor();
+    await summary(page, 'in 4 batches of 5.');
     await page.getByText('CLI and API').click();
     await page.getByText('muster assignments create node --selector tier=worker --batch-percent 25').waitFor();
+    const slow = onNthOffer(server.workers, 1, { stalled: true });
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
-    await page.getByRole('heading', { name: /^node revision 2 is being rolled out\./ }).waitFor();
-    await page.getByRole('heading', { name: 'node revision 2 is assigned. 20 of 20 agents applied.' }).waitFor();
+    await summary(page, /^node revision 2 is being rolled out\./);
+    (await slow).resume();
+    await summary(page, 'node revision 2 is assigned. 20 of 20 agents applied.');
     await page.getByTitle('assignment.create').waitFor();
-  }, { extra: 20 }],
+  }, { workers: 20 }],
 
   ['the first failure pauses a rollout: its reason is shown, it resumes, and it can be rolled back', async (page, server) => {
-    await control(server, 'fail', { uid: uidOf(14), error: 'cannot bind 0.0.0.0:4317: address already in use' });
+    const failing = onNthOffer(server.workers, 3, { error: 'cannot bind 0.0.0.0:4317: address already in use' });
     await signInTo(page, server, compose);
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
     await page.getByText(/^Paused automatically.*: 1 agent failed\.$/).waitFor();
@@ -48,20 +51,21 @@ export const assignmentCases = [
     await page.getByText('only new failures pause it again').waitFor();
     await look(page, 'the question before resuming');
     await page.getByRole('dialog').getByRole('button', { name: /^Resume for/ }).click();
-    await page.getByRole('heading', { name: 'node revision 2 is assigned. 19 of 20 agents applied, 1 failed.' }).waitFor();
+    await summary(page, 'node revision 2 is assigned. 19 of 20 agents applied, 1 failed.');
     await page.getByLabel('State').selectOption('failed');
     await page.waitForURL(/state=failed/);
     await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
     await page.getByText('20 agents will receive revision 1, all at once').waitFor();
-    await control(server, 'fail', { uid: uidOf(14) });
+    (await failing).state.error = null;
     await page.getByRole('button', { name: 'Roll back 20 agents' }).click();
-    await page.getByRole('heading', { name: 'node revision 1 is assigned. 20 of 20 agents applied.' }).waitFor();
+    await summary(page, 'node revision 1 is assigned. 20 of 20 agents applied.');
     await page.getByTitle('assignment.set-revision').first().waitFor();
-  }, { extra: 20 }],
+  }, { workers: 20 }],
 
   ['an operator pauses with a reason, and aborts; who has it keeps it', async (page, server) => {
+    onNthOffer(server.workers, 1, { stalled: true });
     await signInTo(page, server, compose);
-    await page.getByRole('button', { name: 'Assign to 60 agents' }).click();
+    await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
     await page.getByRole('button', { name: 'Pause' }).click();
     await page.getByLabel('Reason for the audit log').fill('waiting for the shop to close');
     await page.getByRole('dialog').getByRole('button', { name: 'Pause' }).click();
@@ -70,21 +74,22 @@ export const assignmentCases = [
     await page.getByRole('button', { name: 'Abort' }).click();
     await page.getByText('No more agents will receive revision 2.').waitFor();
     await page.getByRole('dialog').getByRole('button', { name: /^Abort for/ }).click();
-    await page.getByRole('heading', { name: /^The rollout of node revision 2 was aborted\./ }).waitFor();
+    await summary(page, /^The rollout of node revision 2 was aborted\./);
     await page.getByRole('button', { name: 'Delete' }).click();
     await page.getByText('Clear it: agents are offered an empty configuration.').waitFor();
-    await page.getByRole('button', { name: 'Delete 1 assignment' }).click();
-    await page.getByRole('heading', { name: '4 assignments: 1 with failed agents.' }).waitFor();
-  }, { extra: 60 }],
+    await page.getByRole('button', { name: 'Delete assignment' }).click();
+    await summary(page, '4 assignments: 1 with failed agents.');
+  }, { workers: 20 }],
 
   ['health that is lost pauses a rollout', async (page, server) => {
-    await control(server, 'sicken', { uid: uidOf(13) });
+    const unhealthy = onNthOffer(server.workers, 1, { healthy: false });
     await signInTo(page, server, compose);
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
     await page.getByText(/^Paused automatically.*: an agent became unhealthy\.$/).waitFor();
-    await page.getByRole('link', { name: /^worker-0013 on host-13/ }).click();
-    await page.getByRole('heading', { level: 1, name: 'worker-0013' }).waitFor();
-  }, { extra: 20 }],
+    const { name, host } = (await unhealthy).state;
+    await page.getByRole('link', { name: `${name} on ${host}` }).click();
+    await page.getByRole('heading', { level: 1, name }).waitFor();
+  }, { workers: 20 }],
 
   ['a new revision is rolled out from its configuration, and a change is refused when somebody else was first', async (page, server) => {
     await signInTo(page, server, '/configs/gateway/edit');
@@ -92,20 +97,20 @@ export const assignmentCases = [
     await write(page, 'receivers:\n  otlp:\n');
     await page.getByText('No problems found.').waitFor();
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
-    await page.getByRole('link', { name: 'Roll out revision 4 there' }).click();
+    await page.getByRole('link', { name: 'Roll out revision 4' }).click();
     await page.getByRole('dialog', { name: 'Roll out another revision?' }).waitFor();
     await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
-    await page.getByRole('heading', { name: 'gateway revision 4 is assigned. 1 of 1 agent applied.' }).waitFor();
+    await summary(page, 'gateway revision 4 is assigned. 1 of 1 agent applied.');
     await page.getByRole('button', { name: 'Edit' }).click();
     await page.getByLabel('Priority').fill('5');
-    await fetch(`${server.url}/mock/touch`, { method: 'POST', body: JSON.stringify({ id: '1' }) });
-    await page.getByRole('button', { name: 'Save 1 assignment' }).click();
+    await beforeNextPatch(page, () => server.api('PATCH', '/assignments/1', { priority: 1 }, 'operator'));
+    await page.getByRole('button', { name: 'Save assignment' }).click();
     await page.getByText('Action failed: modified by another user').waitFor();
   }, { refusals: [412] }],
 
   ['a selector that cannot be read is told at its box', async (page, server) => {
-    await signInTo(page, server, '/new-assignment?config=node&selector=a%20b%20c');
-    await page.getByText('Invalid selector: column 3: expected =, ==, !=, in, notin or a comma, found "b".').waitFor();
+    await rejected(page, 422, () => signInTo(page, server, '/new-assignment?config=node&selector=a%20b%20c'));
+    await page.getByText(/^Invalid selector: /).waitFor();
     await page.getByRole('button', { name: 'Assign' }).and(page.locator(':disabled')).waitFor();
-  }, { refusals: [400] }],
+  }, { refusals: [422] }],
 ];

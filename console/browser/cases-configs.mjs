@@ -1,16 +1,16 @@
-// Configurations, driven against the mock: read, write with problems in place, a draft that survives, two people who
+// Configurations: read, write with problems in place, a draft that survives, two people who
 // save at once, files, roles.
 import { signInTo } from './chromium.mjs';
-import { control, look, write } from './steps.mjs';
+import { look, summary, write } from './steps.mjs';
 
 const BASE = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 
 export const configCases = [
   ['the list leads to a configuration, its history and what a revision changed', async (page, server) => {
     await signInTo(page, server, '/configs');
-    await page.getByRole('heading', { name: '4 configurations.' }).waitFor();
+    await summary(page, '4 configurations.');
     await page.getByRole('link', { name: 'gateway' }).click();
-    await page.getByText('Revision 3 is the latest, saved by operator 20 h ago. Assigned to 1 agent by 1 assignment.').waitFor();
+    await page.getByText(/Revision 3 is the latest, saved by operator .*\. Assigned to 1 agent by 1 assignment\./).waitFor();
     await page.getByText('1 in sync').waitFor();
     await page.getByRole('link', { name: 'revision 2' }).click();
     await page.getByRole('heading', { name: 'gateway revision 2' }).waitFor();
@@ -33,10 +33,10 @@ export const configCases = [
     await page.reload();
     await page.getByText(/Restored your draft from .*/).waitFor();
     await page.getByText('otlp: [1').first().waitFor();
-    await page.getByRole('button', { name: /^error collector.yaml:3/ }).click();
+    await page.getByRole('button', { name: /^error collector.yaml:\d/ }).click();
     await write(page, BASE.replace('exporters: [debug]', 'exporters: [debug, elsewhere]'));
     await page.getByText('1 warning. Warnings do not block saving.').waitFor();
-    await page.getByText('pipeline "traces" uses the exporter "elsewhere", which is not defined').first().waitFor();
+    await page.locator('.problem.warning', { hasText: 'elsewhere' }).first().waitFor();
     await write(page, BASE);
     await page.getByText('No problems found.').waitFor();
     await page.getByRole('button', { name: 'Show changes' }).click();
@@ -45,7 +45,7 @@ export const configCases = [
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
     await page.getByText('Revision 4 is the latest, saved by admin').waitFor();
     await page.getByText('half done').waitFor();
-    await page.getByRole('link', { name: 'Roll out revision 4 there' }).waitFor();
+    await page.getByRole('link', { name: 'Roll out revision 4' }).waitFor();
   }],
 
   ['two people save at once: both versions are shown and nothing is lost', async (page, server) => {
@@ -53,7 +53,7 @@ export const configCases = [
     await page.getByText('No changes yet.').waitFor();
     await write(page, BASE);
     await page.getByText('No problems found.').waitFor();
-    await control(server, 'revise', { name: 'node', message: 'Quick repair', files: [{ name: 'collector.yaml', body: `${BASE}extensions:\n  zpages:\n` }] });
+    await server.api('POST', '/configs/node/revisions', { message: 'Quick repair', files: [{ name: 'collector.yaml', body: `${BASE}extensions:\n  zpages:\n` }] }, 'operator');
     await page.getByRole('heading', { name: 'Revision 3 was saved by operator while you were editing revision 2.' }).waitFor();
     await page.getByText('Quick repair').waitFor();
     await page.getByText('extension zpages added').waitFor();
@@ -81,7 +81,7 @@ export const configCases = [
     await page.getByText('Enter a name.').waitFor();
     await page.getByLabel('Name', { exact: true }).fill('web');
     await write(page, BASE);
-    await page.getByRole('button', { name: 'Add a file' }).click();
+    await page.getByRole('button', { name: 'Add file' }).click();
     await page.getByLabel('File name').fill('notes.txt');
     await write(page, 'remember\n');
     await page.getByRole('button', { name: 'collector.yaml' }).click();
@@ -93,18 +93,18 @@ export const configCases = [
     await page.getByText('Not assigned to any agents.').waitFor();
     await page.getByText('remember').waitFor();
     await page.getByRole('button', { name: 'Set description' }).click();
-    await page.getByLabel('Description').fill('The shop');
-    await page.getByRole('button', { name: 'Save the description of web' }).click();
+    await page.getByRole('textbox', { name: 'Description' }).fill('The shop');
+    await page.getByRole('button', { name: 'Save description' }).click();
     await page.getByText('The shop').waitFor();
     await page.getByRole('button', { name: 'Delete', exact: true }).click();
     await look(page, 'the question before deleting');
     await page.getByLabel('Type web to confirm').fill('web');
     await page.getByRole('button', { name: 'Delete web' }).click();
-    await page.getByRole('heading', { name: '4 configurations.' }).waitFor();
+    await summary(page, '4 configurations.');
   }],
 
   ['a viewer reads configurations and is told why nothing can be changed', async (page, server) => {
-    await signInTo(page, { ...server, user: 'viewer', password: 'viewer' }, '/configs/gateway');
+    await signInTo(page, server, '/configs/gateway', 'viewer');
     await page.getByText('Requires the operator role; your role is viewer.').waitFor();
     await page.getByRole('button', { name: 'Edit' }).and(page.locator(':disabled')).waitFor();
   }],

@@ -1,20 +1,20 @@
 // A fleet of 100,000: the list stays small in the page however far one goes in it, and scrolls smoothly. Times are told,
 // not judged: what is slow on a busy machine says nothing.
 import assert from 'node:assert/strict';
-import { agent } from '../mock/fleet.mjs';
-import { control, signedIn, uidOf } from './steps.mjs';
+import { signedIn, uidOf } from './steps.mjs';
 
 const CROWD = 100_000;
 const ROWS = 100;
-const PAGES = 12;
+const PAGES = process.env.MUSTER_TEST_FULL ? 12 : 3;
 
 /** Answers lists out of a fleet that nobody has to hold in memory. */
-async function crowd(page, mock) {
+async function crowd(page, server) {
+  const [template] = (await server.api('GET', '/agents?q=gateway')).items;
   await page.route(/\/api\/v1\/agents(\?|$)/, (route) => {
     const query = new URL(route.request().url()).searchParams;
     const [from, limit] = [Number(query.get('cursor') || 0), Number(query.get('limit') || ROWS)];
     const numbers = Array.from({ length: Math.min(limit, CROWD - from) }, (_, at) => from + at + 1);
-    const items = numbers.map((n) => mock.summary(agent(n, { name: `edge-${String(n).padStart(6, '0')}` })));
+    const items = numbers.map((n) => ({ ...template, instance_uid: uidOf(n), name: `edge-${String(n).padStart(6, '0')}` }));
     return route.fulfill({ json: { items, next_cursor: from + limit < CROWD ? String(from + limit) : null, total: CROWD } });
   });
 }
@@ -37,7 +37,7 @@ const scrolled = (page) => page.evaluate(async () => {
 const elements = (page) => page.evaluate(() => document.querySelectorAll('*').length);
 
 export const crowdCases = [['a list of 100,000 agents stays small in the page and scrolls', async (page, server) => {
-  await crowd(page, server.mock);
+  await crowd(page, server);
   await signedIn(page, server);
   await page.getByText(/^100 rows of 100.000$/).waitFor();
   const first = await elements(page);
@@ -46,7 +46,7 @@ export const crowdCases = [['a list of 100,000 agents stays small in the page an
     frames.push(...(await scrolled(page)));
     assert.equal(await page.locator('tbody tr').count(), ROWS);
     // Something happens to a row meanwhile, as it does in such a fleet.
-    await control(server, 'set', { uid: uidOf(1), state: at % 2 ? 'silent' : 'connected' });
+    server.agent(1).update({ healthy: at % 2 === 0 });
     await page.getByRole('link', { name: 'Next page' }).click();
     await page.getByText(new RegExp(`, page ${at + 1}$`)).waitFor();
     await page.getByRole('link', { name: `edge-${String(at * ROWS + 1).padStart(6, '0')}` }).waitFor();

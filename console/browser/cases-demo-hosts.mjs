@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { look, open, write } from './steps.mjs';
+import { look, open, summary, write } from './steps.mjs';
 
 /** Asks as `muster agent join` does; no agent connects after it. */
 async function join(server, token, machineId) {
@@ -18,7 +18,7 @@ async function join(server, token, machineId) {
 async function hostStory(page, server) {
   const name = `host-${Date.now().toString(36)}`;
   await signInTo(page, server, '/hosts');
-  await page.getByRole('heading', { name: 'No hosts yet' }).waitFor();
+  await summary(page, 'No hosts yet');
   await look(page, 'the real list without a host');
   await open(page, '/hosts/add');
   await page.getByLabel('Name').fill(name);
@@ -48,11 +48,11 @@ async function hostStory(page, server) {
   assert.deepEqual([host.name, host.mode, host.labels], [name, 'cordoned', { zone: 'a' }]);
   await look(page, 'a real host');
 
-  await page.getByRole('button', { name: 'Remove this host' }).click();
+  await page.getByRole('button', { name: 'Remove host' }).click();
   await page.getByLabel(`Type ${name} to confirm`).fill(name);
   await page.getByRole('button', { name: `Remove ${name}` }).click();
-  await page.getByRole('heading', { name: 'No hosts yet' }).waitFor();
-  assert.match(await cli(server, ['hosts', 'list']), /There is no host\./);
+  await summary(page, 'No hosts yet');
+  assert.deepEqual(JSON.parse(await cli(server, ['hosts', 'list', '-o', 'json'])).items, []);
 }
 
 async function takenBack(page, server) {
@@ -61,7 +61,7 @@ async function takenBack(page, server) {
   await page.getByRole('button', { name: 'Generate join command' }).click();
   const row = page.getByRole('row', { name: /taken-back/ });
   await row.getByRole('button', { name: /^Revoke join token/ }).click();
-  await page.getByRole('button', { name: 'Revoke 1 token' }).click();
+  await page.getByRole('button', { name: 'Revoke token' }).click();
   await row.getByText('revoked').waitFor();
   assert.match(await cli(server, ['hosts', 'tokens', 'list']), /revoked +taken-back/);
 }
@@ -69,13 +69,13 @@ async function takenBack(page, server) {
 async function hostAccess(page, server) {
   await signInTo(page, server, '/deploy?project=proxy');
   await write(page, 'services:\n  edge:\n    image: nginx:1.29\n    network_mode: host\n  probe:\n    image: nginx:1.29\n    privileged: true\n');
-  const refusal = page.getByRole('alert').filter({ hasText: 'these services need host access' });
+  const refusal = page.getByRole('alert').filter({ hasText: '--allow-host-access' });
   assert.match(await refusal.innerText(), /\n {2}edge \(compose\.yaml:2\): network_mode: host\n {2}probe \(compose\.yaml:5\): privileged/);
   await look(page, 'a refusal of host access');
   await page.getByLabel('Allow host access').check();
   await refusal.waitFor({ state: 'hidden' });
   // The plan is still blocked, but only because this server has no hosts.
-  await page.getByRole('link', { name: 'Add a host' }).first().waitFor();
+  await page.getByRole('link', { name: 'Add host' }).first().waitFor();
   await page.reload();
   await refusal.waitFor();
   assert.equal(await page.getByLabel('Allow host access').isChecked(), false);

@@ -2,21 +2,21 @@
 // in the console and once on the command line while the console looks on.
 import assert from 'node:assert/strict';
 import { cli } from './dev-server.mjs';
-import { look, write } from './steps.mjs';
+import { look, summary, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** The demo agent has no such exporter, and says so as a Collector does. */
 const BROKEN = GOOD.replaceAll('debug', 'carrier_pigeon');
-const REASON = /exporters: there is no type "carrier_pigeon" for "carrier_pigeon"/;
+const REASON = /exporters: .*"carrier_pigeon"/;
 const DEMO = 'service.name=demo-agent';
 
 /** Signs in at the address and with the login that `muster dev` printed. */
 async function arrive(page, server) {
   await page.goto(server.url);
-  await page.getByLabel('User name').fill(server.user);
+  await page.getByLabel('Username').fill(server.user);
   await page.getByLabel('Password').fill(server.password);
   await page.getByRole('button', { name: 'Sign in' }).click();
-  await page.getByRole('heading', { level: 1, name: /^1 agent: 1 connected/ }).waitFor();
+  await summary(page, /^1 agent: 1 connected/);
   await page.getByText('live', { exact: true }).waitFor();
 }
 
@@ -51,9 +51,9 @@ async function newcomer(page, server) {
   await saved(page, 1);
   await page.getByRole('link', { name: 'Assign to agents' }).click();
   await page.getByRole('combobox', { name: 'Agent selector' }).fill(DEMO);
-  await page.getByRole('heading', { name: /^1 of 1 agent that matches would get first revision 1/ }).waitFor();
+  await summary(page, /^1 of 1 agent that matches would get first revision 1/);
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
-  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent applied.' }).waitFor();
+  await summary(page, 'first revision 1 is assigned. 1 of 1 agent applied.');
   await toDemoAgent(page);
   await inSync(page, 'first revision 1');
   await look(page, 'the demo agent in sync');
@@ -66,7 +66,7 @@ async function broken(page) {
   await page.getByText('No changes yet.').waitFor();
   await write(page, BROKEN);
   await saved(page, 2);
-  await page.getByRole('link', { name: 'Roll out revision 2 there' }).click();
+  await page.getByRole('link', { name: 'Roll out revision 2' }).click();
   await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
   await page.getByText(/^Paused automatically.*: 1 agent failed\.$/).waitFor();
   await page.getByText(REASON).first().waitFor();
@@ -79,10 +79,10 @@ async function broken(page) {
 
 async function rolledBack(page) {
   await page.getByRole('link', { name: 'Assignments', exact: true }).click();
-  await page.locator('tbody tr', { hasText: 'gets first' }).locator('[data-row]').click();
+  await page.locator('tbody tr', { hasText: 'first revision' }).locator('[data-row]').click();
   await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
   await page.getByRole('button', { name: 'Roll back 1 agent' }).click();
-  await page.getByRole('heading', { name: 'first revision 1 is assigned. 1 of 1 agent applied.' }).waitFor();
+  await summary(page, 'first revision 1 is assigned. 1 of 1 agent applied.');
   await toDemoAgent(page);
   await inSync(page, 'first revision 1');
 }
@@ -125,7 +125,7 @@ async function byCommands(page, server) {
   await page.getByText('← to agent').first().waitFor();
   await look(page, 'the demo agent with its messages');
 
-  await page.getByRole('link', { name: 'Activity', exact: true }).click();
+  await page.getByRole('link', { name: 'Audit log', exact: true }).click();
   await page.getByText('a mistake').first().waitFor();
   await page.getByTitle('assignment.set-revision').first().waitFor();
   await cli(server, ['assignments', 'rm', id, '--yes']);

@@ -2,7 +2,7 @@
 // command to the last thing removed. The machine is one of the lab's: tests/lab/test_console.py starts this on its wire.
 import assert from 'node:assert/strict';
 import { signIn } from './chromium.mjs';
-import { look, write } from './steps.mjs';
+import { look, summary, write } from './steps.mjs';
 
 const go = (page, name) => page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name, exact: true }).click();
 const heading = (page, name) => page.getByRole('heading', { level: 1, name }).waitFor();
@@ -12,7 +12,7 @@ const ticked = (page) => page.locator('li.done bdi').allInnerTexts();
 /** The machine runs what the console shows; the console's list follows it, step by step, and is not touched meanwhile. */
 async function becomesHost(page, { machine }) {
   await go(page, 'Hosts');
-  await heading(page, 'No hosts yet');
+  await summary(page, 'No hosts yet');
   await page.getByRole('button', { name: 'Generate join command' }).click();
   const command = await page.getByRole('region', { name: 'join command' }).innerText();
   await page.getByText('Waiting for the machine.').waitFor();
@@ -33,7 +33,7 @@ async function becomesHost(page, { machine }) {
   await page.getByRole('status').getByRole('link', { name: machine.name }).click();
   await heading(page, machine.name);
   await page.getByText('no replicas scheduled').waitFor();
-  await page.getByText('no container engine answers there').waitFor({ state: 'hidden' });
+  await page.getByRole('status').filter({ hasText: 'Problems' }).getByText(/engine/).waitFor({ state: 'hidden' });
   await look(page, 'the host');
 }
 
@@ -49,9 +49,9 @@ async function deploysFirst(page, server) {
   await go(page, 'Services');
   await page.getByRole('button', { name: 'Deploy', exact: true }).click();
   await deploy(page, server, 'v1', ['web new', `2 replicas, starts, on ${server.machine.name}`]);
-  await heading(page, 'Deployment 1 of page is done: 1 service changed.');
+  await summary(page, 'Deployment 1 of page is done: 1 service changed.');
   await page.getByRole('link', { name: 'web', exact: true }).click();
-  await heading(page, 'page/web is running with 2 replicas.');
+  await summary(page, 'page/web is running with 2 replicas.');
   for (const replica of ['web-1', 'web-2']) {
     const row = page.getByRole('row', { name: new RegExp(`^${replica}`) });
     await row.getByText('healthy', { exact: true }).waitFor();
@@ -75,10 +75,10 @@ async function followsLogs(page, { machine }) {
 /** A release that cannot come is told in the engine's words, and nobody who asks the page notices. */
 async function missingImage(page, server) {
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
-  await heading(page, 'Project page: 1 service is in its desired state.');
+  await summary(page, '1 service is in its desired state.');
   await page.getByRole('button', { name: 'Redeploy' }).click();
   await deploy(page, server, 'none', ['web changed', 'image lab/web:v1 → lab/web:none']);
-  await heading(page, 'Deployment 2 of page failed and was rolled back.');
+  await summary(page, 'Deployment 2 of page failed and was rolled back.');
   await page.getByText('lab/web:none').first().waitFor();
   await look(page, 'a real deployment that was rolled back');
   await server.machine('kept', 'v1');
@@ -89,12 +89,12 @@ async function thereAndBack(page, server) {
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
   await page.getByRole('button', { name: 'Redeploy' }).click();
   await deploy(page, server, 'v2', ['image lab/web:v1 → lab/web:v2']);
-  await heading(page, 'Deployment 3 of page is done: 1 service changed.');
+  await summary(page, 'Deployment 3 of page is done: 1 service changed.');
   await server.machine('serves', 'v2');
   await page.getByRole('link', { name: 'web', exact: true }).click();
   await page.getByRole('button', { name: 'Roll back to release 1' }).first().click();
   await page.getByRole('button', { name: 'Roll 1 service back to release 1' }).click();
-  await heading(page, 'Deployment 4 of page is done: 1 service changed.');
+  await summary(page, 'Deployment 4 of page is done: 1 service changed.');
   await server.machine('serves', 'v1');
   await server.machine('kept', 'v1');
 }
@@ -103,17 +103,17 @@ async function thereAndBack(page, server) {
 async function removes(page, { machine }) {
   await machine('leave');
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
-  await page.getByRole('button', { name: 'Remove this project' }).click();
+  await page.getByRole('button', { name: 'Remove project' }).click();
   await page.getByLabel('Type page to confirm').fill('page');
   await page.getByRole('button', { name: 'Remove 1 service' }).click();
-  await heading(page, 'Deployment 5 of page is done: 1 service changed.');
+  await summary(page, 'Deployment 5 of page is done: 1 service changed.');
   await machine('gone');
   await go(page, 'Hosts');
   await page.getByRole('link', { name: machine.name, exact: true }).click();
-  await page.getByRole('button', { name: 'Remove this host' }).click();
+  await page.getByRole('button', { name: 'Remove host' }).click();
   await page.getByLabel(`Type ${machine.name} to confirm`).fill(machine.name);
   await page.getByRole('button', { name: `Remove ${machine.name}` }).click();
-  await heading(page, 'No hosts yet');
+  await summary(page, 'No hosts yet');
 }
 
 async function fromNothing(page, server) {

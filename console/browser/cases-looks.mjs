@@ -1,10 +1,11 @@
 // Every screen as axe sees it, on wide and narrow windows, light and dark, with the commands unfolded; and that none is
 // wider than its window.
 import { signInTo } from './chromium.mjs';
-import { arrange, SCREENS, WORKERS } from './screens.mjs';
-import { look } from './steps.mjs';
+import { arrange, SCREENS } from './screens.mjs';
+import { look, open, uidOf } from './steps.mjs';
 
-const LOOKS = [['light', 1440], ['dark', 768], ['dark', 360], ['light', 360]];
+/** Both themes and both layouts; the full suite adds the other combinations. */
+const LOOKS = [['light', 1440], ['dark', 360], ...(process.env.MUSTER_TEST_FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
 
 /** Opens the command twins: they are part of the screen. */
 async function unfold(page) {
@@ -12,12 +13,31 @@ async function unfold(page) {
   if ((await twins.count()) > 0 && (await page.getByRole('dialog').count()) === 0) await twins.first().click();
 }
 
+/** The kinds of agent and the setup tabs that have no screen of their own. */
+async function scanVariants(page) {
+  for (const n of [1, 5, 6, 7, 8, 11]) {
+    await open(page, `/agents/${uidOf(n)}`);
+    await page.getByRole('region', { name: 'Identity' }).getByText(uidOf(n)).first().waitFor();
+    await look(page, `agent ${n}`);
+  }
+  await open(page, '/connect');
+  await page.getByRole('tab').first().waitFor();
+  for (const tab of await page.getByRole('tab').all()) {
+    await tab.click();
+    await look(page, `connect: ${await tab.textContent()}`);
+  }
+}
+
 export const lookCases = LOOKS.map(([theme, width]) => [`axe finds nothing on any screen in ${theme} at ${width} px`, async (page, server) => {
-  const found = arrange(server.mock);
+  const found = await arrange(server, 4);
+  await page.goto(server.url);
+  await page.getByLabel('Username').waitFor();
+  await look(page, 'sign-in');
   await signInTo(page, server, '/');
+  await scanVariants(page);
   for (const [name, go] of SCREENS) {
-    await go(page, { ...server, ...found });
+    await go(page, found);
     await unfold(page);
     await look(page, name);
   }
-}, { theme, width, extra: WORKERS, refusals: [400, 422] }]);
+}, { theme, width, refusals: [400, 422] }]);

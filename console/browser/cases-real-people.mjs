@@ -1,8 +1,9 @@
 // What people do beside configurations, on a real server with a connected agent: labels, saved views, users and roles,
 // API tokens, enrolment tokens, the activity. Every name is of this run, and what was made is taken away again.
 import assert from 'node:assert/strict';
+import { TIMEOUT_MS } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
-import { look, open } from './steps.mjs';
+import { look, open, summary } from './steps.mjs';
 
 const stamp = () => Date.now().toString(36);
 const REFUSALS = { refusals: [401] };
@@ -25,7 +26,7 @@ async function labels(page, server) {
   await page.getByRole('dialog').getByRole('button', { name: 'Label 1 agent' }).click();
   await page.getByText('1 agent labelled').waitFor();
   await open(page, `/agents?selector=${encodeURIComponent(label)}`);
-  await page.getByRole('heading', { name: /^1 of \d+ agents? match/ }).waitFor();
+  await summary(page, /^1 of \d+ agents? match/);
   await page.locator(`tr[data-key="${uid}"]`).getByText(label).waitFor();
   await page.locator(`tr[data-key="${uid}"]`).getByRole('link').click();
   await page.getByRole('link', { name: label }).waitFor();
@@ -60,8 +61,8 @@ async function madeUser(page, role) {
   const user = `olga-${stamp()}`;
   const row = page.getByRole('row', { name: new RegExp(user) });
   await page.getByLabel('Name', { exact: true }).fill(user);
-  await page.locator('form', { has: page.getByRole('button', { name: 'Add a user' }) }).getByLabel('Role').selectOption(role);
-  await page.getByRole('button', { name: 'Add a user' }).click();
+  await page.locator('form', { has: page.getByRole('button', { name: 'Add user' }) }).getByLabel('Role').selectOption(role);
+  await page.getByRole('button', { name: 'Add user' }).click();
   await page.getByText(`Password for ${user}`).waitFor();
   const password = (await page.getByRole('region', { name: 'password', exact: true }).textContent()).trim();
   await row.waitFor();
@@ -70,13 +71,13 @@ async function madeUser(page, role) {
 
 async function users(page, server) {
   await signInTo(page, server, '/settings');
-  await page.getByRole('heading', { name: /^You are signed in as .*, role admin$/ }).waitFor();
+  await summary(page, /^Signed in as .* \(admin\)$/);
   const { user, password, row } = await madeUser(page, 'viewer');
   await look(page, 'the settings with a password just made');
   // In a browser of their own, with what they were told.
   const other = await page.context().browser().newContext({ ignoreHTTPSErrors: true });
   const theirs = await other.newPage();
-  theirs.setDefaultTimeout(Number(process.env.BROWSER_TIMEOUT_MS ?? 15_000));
+  theirs.setDefaultTimeout(TIMEOUT_MS);
   await signInTo(theirs, { url: server.url, user, password }, '/new-config');
   await theirs.getByText(`Requires the operator role; your role is viewer.`).first().waitFor();
   await page.getByRole('button', { name: 'Done' }).click();
@@ -91,10 +92,10 @@ async function users(page, server) {
   await open(page, '/settings');
   await row.getByRole('button', { name: 'Delete' }).click();
   await page.getByLabel(`Type ${user} to confirm`).fill(user);
-  await page.getByRole('button', { name: 'Delete 1 user' }).click();
+  await page.getByRole('button', { name: 'Delete user' }).click();
   await row.waitFor({ state: 'detached' });
   await theirs.reload();
-  await theirs.getByLabel('User name').waitFor();
+  await theirs.getByLabel('Username').waitFor();
   await other.close();
 }
 
@@ -110,7 +111,7 @@ async function apiTokens(page, server) {
   const ask = () => page.evaluate(async (bearer) => (await fetch('/api/v1/overview', { credentials: 'omit', headers: { authorization: `Bearer ${bearer}` } })).status, token);
   assert.equal(await ask(), 200);
   await page.getByRole('button', { name: `Revoke ${label}` }).click();
-  await page.getByRole('button', { name: 'Revoke 1 token' }).click();
+  await page.getByRole('button', { name: 'Revoke token' }).click();
   await page.getByRole('row', { name: new RegExp(label) }).getByText('revoked').waitFor();
   assert.equal(await ask(), 401);
 }
@@ -126,13 +127,13 @@ async function enrolmentTokens(page, server) {
   await row.getByText('enrols new agents').waitFor();
   await look(page, 'the enrolment tokens');
   await page.getByRole('button', { name: `Revoke the enrolment token ${label}` }).click();
-  await page.getByRole('button', { name: 'Revoke 1 token and disconnect 0 agents' }).click();
+  await page.getByRole('button', { name: 'Revoke token and disconnect 0 agents' }).click();
   await row.getByText('revoked').waitFor();
 }
 
 async function activity(page, server) {
   await signInTo(page, server, '/activity');
-  await page.getByRole('heading', { name: /\d events?\.$/ }).waitFor();
+  await summary(page, /\d events?\.$/);
   await page.getByLabel('Action', { exact: true }).fill('session');
   await page.getByLabel('Action', { exact: true }).press('Enter');
   await page.waitForURL(/action=session/);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { scan } from './axe.mjs';
 import { signIn, signInTo } from './chromium.mjs';
+import {  } from './steps.mjs';
 import { story } from './story.mjs';
 
 export const realCases = [
@@ -43,14 +44,14 @@ export const realCases = [
 
   ['a wrong password is refused and signing out ends the session', async (page, server) => {
     await page.goto(server.url);
-    await page.getByLabel('User name').fill('nobody');
+    await page.getByLabel('Username').fill('nobody');
     await page.getByLabel('Password').fill('not the password');
     await page.getByRole('button', { name: 'Sign in' }).click();
-    await page.getByText('Incorrect user name or password.').waitFor();
+    await page.getByText('Incorrect username or password.').waitFor();
     await signIn(page, server);
     await page.getByRole('button', { name: 'Sign out' }).click();
     await page.getByText('You are signed out.').waitFor();
     await page.goto(`${server.url}/agents`);
-    await page.getByLabel('User name').waitFor();
+    await page.getByLabel('Username').waitFor();
   }, { refusals: [401] }],
 ];

@@ -1,6 +1,11 @@
 // Starts Debian's Chromium for the browser test and the pictures. It is driven by playwright-core, which brings no
 // browser of its own; CHROMIUM names another binary.
+import { existsSync } from 'node:fs';
 import { chromium } from 'playwright-core';
+import { TIMEOUT_MS } from '../sandbox/server.mjs';
+
+/** The headless shell opens a profile much faster than the full browser. */
+const EXECUTABLE = process.env.CHROMIUM ?? ['/usr/bin/chromium-headless-shell'].find(existsSync) ?? '/usr/bin/chromium';
 
 // --no-sandbox: tests run as root in containers; the rest keeps the browser from calling home.
 const FLAGS = [
@@ -13,7 +18,7 @@ const PIN = process.env.MUSTER_FINGERPRINT;
 
 export async function openBrowser() {
   const trusted = PIN ? [`--ignore-certificate-errors-spki-list=${Buffer.from(PIN, 'hex').toString('base64')}`] : [];
-  return chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: [...FLAGS, ...trusted] });
+  return chromium.launch({ executablePath: EXECUTABLE, args: [...FLAGS, ...trusted] });
 }
 
 /** A fresh profile: its own cookies and storage. */
@@ -22,21 +27,26 @@ export async function openPage(browser, { theme = 'light', width = 1440, height 
     colorScheme: theme, viewport: { width, height }, deviceScaleFactor: scale, ignoreHTTPSErrors: !PIN, reducedMotion: 'reduce', locale: 'en-GB',
   });
   const page = await context.newPage();
-  page.setDefaultTimeout(Number(process.env.BROWSER_TIMEOUT_MS ?? 15_000));
+  page.setDefaultTimeout(TIMEOUT_MS);
   return page;
 }
 
 export async function signIn(page, { url, user, password }) {
   await page.goto(url);
-  await page.getByLabel('User name').fill(user);
+  await page.getByLabel('Username').fill(user);
   await page.getByLabel('Password').fill(password);
   await page.getByRole('button', { name: 'Sign in' }).click();
-  await page.getByRole('heading', { level: 1, name: /agent/ }).waitFor();
+  await page.getByRole('heading', { level: 1, name: 'Overview' }).waitFor();
 }
 
-/** Signs in and goes to a page of the console without loading it anew. */
-export async function signInTo(page, server, path) {
-  await signIn(page, server);
+/** Signs in and goes to a page of the console without loading it anew. A sandbox already has a session for each user. */
+export async function signInTo(page, server, path, user = 'admin') {
+  if (server.accounts) {
+    const [name, value] = server.accounts[user].cookie.split('=');
+    await page.context().addCookies([{ name, value, url: server.url }]);
+    // An empty page first, so that no event is missed between loading data and opening the stream.
+    await page.goto(`${server.url}/blank`);
+  } else await signIn(page, server);
   await page.getByText('live', { exact: true }).waitFor();
   await page.evaluate((to) => (history.pushState(null, '', to), dispatchEvent(new PopStateEvent('popstate'))), path);
 }

@@ -1,12 +1,13 @@
 // `make pictures`: every screen at three widths in two themes as PNG files in OUT (to be looked at, not committed), and
-// the chosen ones as the guide's pictures in docs/guide/pictures, smaller. All of a made-up fleet: the mock's.
+// the chosen ones as the guide's pictures in docs/guide/pictures, smaller. They show the sandbox's sample data.
 // Run: node browser/pictures.mjs OUT [WORDS]; with WORDS only the screens whose name holds them, and no guide.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { startMock } from '../mock/server.mjs';
+import { uidOf } from '../sandbox/agent.mjs';
+import { Sandbox } from '../sandbox/sandbox.mjs';
 import { openBrowser, openPage, signIn } from './chromium.mjs';
-import { arrange, SCREENS, WORKERS } from './screens.mjs';
+import { arrange, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
 const SIZES = [[1440, 900], [768, 1024], [360, 740]];
@@ -20,16 +21,19 @@ const CHOSEN = [
 
 /** A signed-in page on a fleet of its own, for whatever `use` does with it. */
 async function signedIn(browser, options, use) {
-  const { url, mock, close } = await startMock({ extra: WORKERS });
-  const found = arrange(mock);
+  const sandbox = await Sandbox.sample();
+  // The agent with markup in its name is only there for tests.
+  await sandbox.disconnectAgent(8);
+  await sandbox.api('DELETE', `/agents/${uidOf(8)}`);
+  const found = await arrange(sandbox, 28);
   const page = await openPage(browser, options);
   try {
-    await signIn(page, { url, user: 'admin', password: 'admin' });
+    await signIn(page, sandbox);
     await page.getByText('live', { exact: true }).waitFor();
-    await use(page, { url, mock, ...found });
+    await use(page, found);
   } finally {
     await page.context().close();
-    await close();
+    await sandbox.close();
   }
 }
 
@@ -46,17 +50,16 @@ async function picture(page, world, [name, go], options) {
 
 /** The pages before anybody is signed in, and before there is an agent. */
 async function first(browser, out, theme, [width, height]) {
-  const { url, mock, close } = await startMock();
-  mock.agents.clear();
+  const sandbox = await Sandbox.empty();
   const page = await openPage(browser, { theme, width, height });
-  await page.goto(url);
-  await page.getByLabel('User name').waitFor();
+  await page.goto(sandbox.url);
+  await page.getByLabel('Username').waitFor();
   await page.screenshot({ path: join(out, `sign-in-${width}-${theme}.png`) });
-  await signIn(page, { url, user: 'admin', password: 'admin' });
+  await signIn(page, sandbox);
   await page.getByText('Waiting for an agent.').waitFor();
   await page.screenshot({ path: join(out, `first-run-${width}-${theme}.png`), fullPage: true });
   await page.context().close();
-  await close();
+  await sandbox.close();
 }
 
 async function all(browser, out, words) {
@@ -102,8 +105,8 @@ const [out = 'pictures', words] = process.argv.slice(2);
 mkdirSync(out, { recursive: true });
 const browser = await openBrowser();
 try {
-  await all(browser, out, words);
-  if (!words) await guide(browser);
+  if (words !== 'guide') await all(browser, out, words);
+  if (!words || words === 'guide') await guide(browser);
 } finally {
   await browser.close();
 }

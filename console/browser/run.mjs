@@ -1,83 +1,101 @@
-// The browser test: run.mjs [--demo] [WORDS]. It drives the built console against the mock server, all of it; with
-// --demo the real binary of MUSTER_BIN, started as `make run` starts it; with MUSTER_URL (and MUSTER_USER,
-// MUSTER_PASSWORD) a subset against a server that is up and has a connected agent; with --lab as well what needs a real
-// machine, for tests/lab. WORDS: only cases named so.
-import { readdirSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { startMock } from '../mock/server.mjs';
-import { openBrowser, openPage, realServer } from './chromium.mjs';
-import { demoCases } from './cases-demo.mjs';
+// The browser test runner: run.mjs [--lab] [PATTERN]. By default it tests MUSTER_BIN: the `muster dev` cases in order on one
+// server, and all others concurrently, each in its own sandbox. With MUSTER_URL, MUSTER_USER and MUSTER_PASSWORD it runs
+// a subset against that server, or with --lab the cases for tests/lab. PATTERN selects cases by name.
+import { startProxy } from '../sandbox/proxy.mjs';
+import { addWorkers } from '../sandbox/sample-fleet.mjs';
+import { Sandbox } from '../sandbox/sandbox.mjs';
+import { BINARY } from '../sandbox/server.mjs';
+import { accessCases } from './cases-access.mjs';
+import { agentCases } from './cases-agents.mjs';
+import { assignmentCases } from './cases-assignments.mjs';
+import { configCases } from './cases-configs.mjs';
+import { consoleCases } from './cases-console.mjs';
+import { crowdCases } from './cases-crowd.mjs';
 import { demoHostCases } from './cases-demo-hosts.mjs';
+import { demoCases } from './cases-demo.mjs';
+import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
-import { mockCases } from './cases-mock.mjs';
-import { realCases } from './cases-real.mjs';
+import { lookCases } from './cases-looks.mjs';
+import { navigationCases } from './cases-navigation.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
+import { realCases } from './cases-real.mjs';
+import { serviceCases } from './cases-services.mjs';
+import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
 import { startMachine } from './machine.mjs';
 
-/** Runs one case in a profile of its own; whatever the page complains about fails the case. */
-async function run(browser, [name, body, options = {}], server) {
-  const page = await openPage(browser, options);
-  const complaints = [];
-  page.on('pageerror', (error) => complaints.push(`uncaught: ${error.message}`));
+/** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
+const SANDBOX_CASES = [
+  lookCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
+].flat();
+const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
+const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');
+const select = (cases) => cases.filter(([name]) => pattern.test(name));
+const results = [];
+
+/** Collects uncaught exceptions and console errors, except failed requests that the case expects. */
+function collectErrors(page, refusals = []) {
+  const errors = [];
+  const expected = [401, ...refusals].map((what) => (typeof what === 'number' ? `status of ${what}` : what));
+  page.on('pageerror', (error) => errors.push(`uncaught: ${error.message}`));
   page.on('console', (message) => {
-    // A refused or broken request is logged by the browser itself; cases that provoke one say so.
-    const provoked = (options.refusals ?? []).some((what) => message.text().includes(typeof what === 'number' ? `status of ${what}` : what));
-    if (message.type() === 'error' && !provoked) complaints.push(`${message.text()} (${message.location().url})`);
+    if (message.type() === 'error' && !expected.some((text) => message.text().includes(text))) errors.push(`${message.text()} (${message.location().url})`);
   });
-  try {
-    await body(page, server);
-    if (complaints.length > 0) throw new Error(`the page complained: ${complaints.join(' | ')}`);
-    console.log(`ok    ${name}`);
-    return true;
-  } catch (error) {
-    console.log(`FAIL  ${name}\n      ${String(error.stack ?? error).replaceAll('\n', '\n      ')}`);
-    if (complaints.length > 0) console.log(`      complaints: ${complaints.join(' | ')}`);
+  return errors;
+}
+
+async function runCase(browser, [name, body, options = {}], server) {
+  const started = Date.now();
+  const page = await openPage(browser, options);
+  const errors = collectErrors(page, options.refusals);
+  await body(page, server).catch((error) => errors.unshift(error.stack));
+  results.push(errors.length === 0);
+  if (errors.length === 0) console.log(`ok    ${name} (${((Date.now() - started) / 1000).toFixed(1)} s)`);
+  else {
+    const text = await page.evaluate(() => document.querySelector('main').innerText.replace(/\s+/g, ' ').slice(0, 1500)).catch(() => '');
+    console.log([`FAIL  ${name}`, ...errors, `${page.url()}: ${text}`].join('\n').replaceAll('\n', '\n      '));
     if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name.replace(/\W+/g, '-')}.png` }).catch(() => {});
-    return false;
-  } finally {
-    await page.context().close();
   }
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+  await page.context().close();
 }
 
-/** Each case on the mock has a fleet of its own, so that cases do not depend on their order. */
-async function onMock(browser, one) {
-  const mock = await startMock({ extra: one[2]?.extra ?? 0 });
-  const passed = await run(browser, one, { url: mock.url, user: 'admin', password: 'admin', mock: mock.mock });
-  await mock.close();
-  return passed;
-}
-
-/** Where the cases run: what they are, how one is run, and what is ended at last. */
-async function world(words) {
-  const real = realServer();
-  if (words.includes('--demo')) {
-    const server = await startDev(process.env.MUSTER_BIN ?? `${process.env.CARGO_TARGET_DIR ?? '../target'}/debug/muster`);
-    return { cases: [...demoCases, ...demoHostCases, ...realCases, ...realPeopleCases], run: (browser, one) => run(browser, one, server), close: server.close };
-  }
-  if (words.includes('--lab')) {
-    const { machine, close } = startMachine();
-    return { cases: labCases, run: (browser, one) => run(browser, one, { ...real, machine }), close };
-  }
-  if (real) return { cases: realCases, run: (browser, one) => run(browser, one, real), close: () => {} };
-  if (!readdirSync(fileURLToPath(new URL('../', import.meta.url))).includes('dist')) throw new Error('build first: npm run build');
-  return { cases: mockCases, run: onMock, close: () => {} };
-}
-
-async function main() {
-  const only = process.argv.slice(2).find((word) => !word.startsWith('--'));
-  const { cases, run: runOne, close } = await world(process.argv);
-  const chosen = cases.filter(([name]) => !only || new RegExp(only).test(name));
-  const browser = await openBrowser();
-  let failed = 0;
+async function runInOrder(browser, cases, server) {
   try {
-    for (const one of chosen) if (!(await runOne(browser, one))) failed += 1;
+    for (const one of select(cases)) await runCase(browser, one, server);
   } finally {
-    await browser.close();
-    await close();
+    await server.close?.();
   }
-  console.log(`${chosen.length - failed} of ${chosen.length} browser cases passed`);
-  return failed === 0 && chosen.length > 0 ? 0 : 1;
 }
 
-process.exitCode = await main();
+/** Tests the console that is embedded in the binary, or dist/ if CONSOLE_DIST is set. */
+async function runOnDevServer(browser) {
+  const dev = await startDev(BINARY);
+  const proxy = process.env.CONSOLE_DIST ? await startProxy(() => dev) : null;
+  await runInOrder(browser, [...demoCases, ...demoHostCases, ...realCases, ...realPeopleCases], { ...dev, url: (proxy ?? dev).url });
+  proxy?.close();
+}
+
+async function runInSandboxes(browser, queue) {
+  for (let one = queue.shift(); one; one = queue.shift()) {
+    const [, , options = {}] = one;
+    const sandbox = await (options.empty ? Sandbox.empty(options) : Sandbox.sample());
+    if (options.workers) sandbox.workers = await addWorkers(sandbox, options.workers);
+    await runInOrder(browser, [one], sandbox);
+  }
+}
+
+const browser = await openBrowser();
+try {
+  const server = realServer();
+  if (process.argv.includes('--lab')) await runInOrder(browser, labCases, { ...server, ...startMachine() });
+  else if (server) await runInOrder(browser, realCases, server);
+  else {
+    const queue = select(SANDBOX_CASES);
+    await Promise.all([runOnDevServer(browser), ...Array.from({ length: JOBS }, () => runInSandboxes(browser, queue))]);
+  }
+} finally {
+  await browser.close();
+}
+console.log(`${results.filter(Boolean).length} of ${results.length} browser cases passed`);
+process.exitCode = results.length > 0 && results.every(Boolean) ? 0 : 1;

@@ -1,29 +1,21 @@
 // Every screen of the console, each brought into a state worth looking at: what is photographed by pictures.mjs and
 // scanned by the tests. A new page gets a row here, and with it pictures in all sizes and a look by axe.
-import assert from 'node:assert/strict';
+import { addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
+import { shopFile } from '../sandbox/sample-hosts.mjs';
 import { open, rowOf, uidOf, write } from './steps.mjs';
 
-/** How many workers the fleet has beside its eleven agents of every kind. */
-export const WORKERS = 28;
-/** The worker that cannot take what it is given, so that a rollout stands paused. */
-const SICK = 19;
-const SICK_SAYS = 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use';
-
-/** Makes the fleet of a picture: no hostile agent, and a rollout that stopped at a failure. */
-export function arrange(mock) {
-  mock.agents.delete(uidOf(8));
-  const edge = [...mock.agents.values()].filter((agent) => agent.labels.tier === 'worker');
-  edge.forEach((agent, at) => Object.assign(agent, { name: 'otelcol-edge', version: ['0.149.0', '0.149.0', '0.147.0', '0.142.0'][at % 4], host: `edge-${String(at + 1).padStart(2, '0')}.eu.example.net` }));
-  mock.rollouts.failing.set(uidOf(SICK), SICK_SAYS);
-  const made = mock.rollouts.create({ config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 }, 'operator');
-  mock.access.audit('operator', 'assignment.create', `assignment/${made.id}`, null, { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 });
-  for (let moment = 0; moment < 60 && made.state === 'rolling'; moment += 1) mock.rollouts.tick();
-  assert.equal(made.state, 'paused');
-  return { paused: made.id };
+/** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
+export async function arrange(sandbox, count) {
+  const versions = ['0.149.0', '0.149.0', '0.147.0', '0.142.0'];
+  const workers = await addWorkers(sandbox, count, (n) => ({ name: 'otelcol-edge', version: versions[n % 4], host: `edge-${n}.eu.example.net` }));
+  onNthOffer(workers, count / 2, { error: 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use' });
+  const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 }, 'operator');
+  await sandbox.waitFor(`/assignments/${id}`, ({ state }) => state === 'paused');
+  return { sandbox, paused: id };
 }
 
 /** A file that says something else than what runs, and uses a variable. */
-const DEPLOYED = 'name: shop\nservices:\n  web:\n    image: nginx:${TAG}\n    ports: ["8080:80"]\n    deploy: {replicas: 3}\n  db:\n    image: postgres:18\n';
+const DEPLOYED = shopFile({ tag: '${TAG}', worker: false });
 
 const heading = (page, name) => page.getByRole('heading', { name }).first().waitFor();
 const rows = (page) => page.locator('[data-row]').first().waitFor();
@@ -97,8 +89,8 @@ export const SCREENS = [
   ['hosts', async (page) => (await open(page, '/hosts'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No matching hosts').waitFor())],
   ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'History'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
-  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('ended with exit code 1').waitFor()), { whole: true }],
-  ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no answer from the control plane').waitFor()), { whole: true }],
+  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor()), { whole: true }],
+  ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no response from the server').waitFor()), { whole: true }],
   ['host-labels', async (page) => {
     await open(page, '/hosts/eu-1');
     await page.getByRole('button', { name: 'Edit labels' }).click();
@@ -106,12 +98,12 @@ export const SCREENS = [
     await page.getByRole('dialog').getByText('muster hosts set eu-1 -l zone=b').waitFor();
   }],
   ['host-cordon', async (page) => (await open(page, '/hosts/edge-7'), await page.getByRole('button', { name: 'Cordon' }).click(), await page.getByRole('dialog').getByText('muster hosts set edge-7 --cordon').waitFor())],
-  ['host-add', async (page, { mock }) => {
+  ['host-add', async (page, { sandbox }) => {
     await open(page, '/hosts/add');
     await page.getByLabel('Name').fill('eu-3');
     await page.getByRole('button', { name: 'Generate join command' }).click();
     await page.getByText('Waiting for the machine.').waitFor();
-    mock.hosts.join();
+    await sandbox.joinHost({ name: 'eu-3' }, /mst_join_\w+/.exec(await page.getByRole('region', { name: 'join command' }).innerText())[0]);
     await page.getByText('joined as eu-3').waitFor();
   }, { whole: true }],
   ['services', async (page) => (await open(page, '/services'), await rows(page)), { whole: true }],
@@ -140,7 +132,7 @@ export const SCREENS = [
   }, { whole: true }],
   ['service-deploy-wants', async (page) => {
     await open(page, '/deploy?project=shop');
-    await write(page, `${DEPLOYED}secrets:\n  mail: {external: true}\n`);
+    await write(page, `${DEPLOYED.replace('[db]', '[db, mail]')}  mail: {external: true}\n`);
     await page.getByLabel(/^TAG/).fill('1.30');
     await page.getByText('The secret mail of shop').waitFor();
   }, { whole: true }],
@@ -150,7 +142,7 @@ export const SCREENS = [
     await page.getByText('1 error. It cannot be deployed with errors.').waitFor();
   }],
   ['service-deployments', async (page) => (await open(page, '/deployments'), await rows(page))],
-  ['service-deployment-back', async (page) => (await open(page, '/deployments/4'), await heading(page, 'Deployment 4 of shop'), await page.getByText('View logs').waitFor()), { whole: true }],
+  ['service-deployment-back', async (page) => (await open(page, '/deployments/5'), await heading(page, 'Deployment 5'), await page.getByText('View logs').waitFor()), { whole: true }],
   ['service-logs', async (page) => {
     await open(page, '/logs?project=shop');
     await page.getByText('following').waitFor();
@@ -161,7 +153,7 @@ export const SCREENS = [
     await page.getByText('HTTP/1.1" 502').first().waitFor();
     await page.getByLabel('Timestamps').check();
   }],
-  ['activity', async (page) => (await open(page, '/activity'), await page.getByTitle('config.revise').first().waitFor())],
+  ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {
     await open(page, '/connect');

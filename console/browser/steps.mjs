@@ -1,15 +1,55 @@
-// What many cases do: remote control of the mock, signing in, finding rows, writing into the editor, and the look at a
+// What many cases do: signing in, finding rows, writing into the editor, and the look at a
 // page that every case on one ends with.
 import assert from 'node:assert/strict';
+import { uidOf } from '../sandbox/agent.mjs';
 import { scan } from './axe.mjs';
 import { signInTo } from './chromium.mjs';
 
-export const uidOf = (n) => `0195f0a0-7d0c-7cc0-8000-${n.toString(16).padStart(12, '0')}`;
+export { uidOf };
 export const rowOf = (page, n) => page.locator(`tr[data-key="${uidOf(n)}"]`);
 
-export async function control(server, what, body = {}) {
-  const answer = await fetch(`${server.url}/mock/${what}`, { method: 'POST', body: JSON.stringify(body) });
-  assert.equal(answer.status, 204);
+/** What the browser logs while the server restarts. */
+export const RESTART_ERRORS = [502, 503, 'net::ERR_'];
+
+/** Waits for the status line below the page heading. */
+export const summary = (page, text) => page.locator('hgroup > p').filter({ hasText: text }).waitFor();
+
+export const press = (within, name) => within.getByRole('button', { name, exact: true }).click();
+
+/** Submits the open dialog and waits until it closes. */
+export async function confirm(page, name) {
+  await press(page.getByRole('dialog'), name);
+  await page.locator('dialog').waitFor({ state: 'detached' });
+}
+
+/** Runs `action`, expects the server to reject it with `status`, and waits until the page shows the server's reason. */
+export async function rejected(page, status, action) {
+  const [response] = await Promise.all([page.waitForResponse((one) => one.status() === status), action()]);
+  const problem = await response.json();
+  await page.getByText(problem.detail).first().waitFor();
+  return problem;
+}
+
+/** Runs `change` just before the page's next PATCH reaches the server, like a concurrent edit by another user. */
+export async function beforeNextPatch(page, change) {
+  let done = false;
+  await page.route('**/api/v1/**', async (route) => {
+    if (!done && route.request().method() === 'PATCH') {
+      done = true;
+      await change();
+    }
+    await route.continue();
+  });
+}
+
+/** Edits the server's JSON responses in place, for states that take too long to reach. */
+export function editResponses(page, url, edit) {
+  return page.route(url, async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    edit(json);
+    await route.fulfill({ response, json });
+  });
 }
 
 /** Signs in and waits for the list of agents. */

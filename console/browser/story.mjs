@@ -1,9 +1,9 @@
-// The whole story of a configuration, on the mock and on a real server: written, given to one agent and seen applied;
+// The whole story of a configuration: written, given to one agent and seen applied;
 // then a broken revision, seen failed with the agent's reason; then rolled back and seen applied again. It needs one
 // connected agent that accepts a configuration and refuses what it was not built with.
 import { scan } from './axe.mjs';
 import { signInTo } from './chromium.mjs';
-import { open, write } from './steps.mjs';
+import { open, summary, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** No agent has such an exporter; agents that look at words instead of components are told by the comment. */
@@ -37,7 +37,7 @@ export async function story(page, server) {
   await page.getByLabel('Configuration').selectOption(name);
   await page.getByLabel('Priority').fill('100');
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
-  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent applied.` }).waitFor();
+  await summary(page, `${name} revision 1 is assigned. 1 of 1 agent applied.`);
   const assignment = new URL(page.url()).pathname;
   await open(page, `/agents/${uid}`);
   await page.getByText(`${name} revision 1: running the assigned configuration.`).waitFor();
@@ -46,7 +46,7 @@ export async function story(page, server) {
   await open(page, `/configs/${name}/edit`);
   await page.getByText('No changes yet.').waitFor();
   await save(page, BROKEN, 2);
-  await page.getByRole('link', { name: 'Roll out revision 2 there' }).click();
+  await page.getByRole('link', { name: 'Roll out revision 2' }).click();
   await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
   await page.getByText(/^Paused automatically.*: 1 agent failed\.$/).waitFor();
   await page.getByRole('heading', { name: 'Failures' }).waitFor();
@@ -57,13 +57,13 @@ export async function story(page, server) {
   await open(page, assignment);
   await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
   await page.getByRole('button', { name: 'Roll back 1 agent' }).click();
-  await page.getByRole('heading', { name: `${name} revision 1 is assigned. 1 of 1 agent applied.` }).waitFor();
+  await summary(page, `${name} revision 1 is assigned. 1 of 1 agent applied.`);
   await open(page, `/agents/${uid}`);
   await page.getByText(`${name} revision 1: running the assigned configuration.`).waitFor();
 
   await open(page, assignment);
   await page.getByRole('button', { name: 'Delete' }).click();
-  await page.getByRole('button', { name: 'Delete 1 assignment' }).click();
+  await page.getByRole('button', { name: 'Delete assignment' }).click();
   await page.waitForURL(/\/assignments$/);
   await open(page, `/activity?object=${encodeURIComponent(assignment.slice(1).replace('assignments', 'assignment'))}`);
   for (const action of ['create', 'set-revision', 'delete']) await page.getByTitle(`assignment.${action}`).first().waitFor();

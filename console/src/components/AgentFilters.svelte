@@ -67,7 +67,7 @@
   {/if}
   <label class="check">
     <input type="checkbox" checked={query.replaced} onchange={(event) => onchange({ replaced: event.currentTarget.checked }, false)} />
-    <span>show replaced</span>
+    <span>Show replaced</span>
   </label>
 </div>
 {#if selectorError}

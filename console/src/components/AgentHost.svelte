@@ -21,7 +21,7 @@
 
 {#if host}
   <p>
-    <span class="muted">On the host</span> <a href={hostHref(host)}><bdi>{oneLine(host.name)}</bdi></a>
+    <span class="muted">Runs on host</span> <a href={hostHref(host)}><bdi>{oneLine(host.name)}</bdi></a>
     {#each marksOf(host) as word (word)}<StatusMark kind="host" {word} />{/each}
   </p>
 {/if}

@@ -70,7 +70,7 @@
 <p class="muted small">{role}: {ROLE_WORDS[role]}. A token cannot exceed your role and stops working when your account does.</p>
 
 {#if asking}
-  <ConfirmDialog title="Revoke the token {oneLine(asking.label, 40)}?" action="Revoke 1 token" danger command="muster api-tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Revoke the token {oneLine(asking.label, 40)}?" action="Revoke token" danger command="muster api-tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
     <p><strong><bdi>{oneLine(asking.label)}</bdi></strong>: clients using this token will be rejected. Last used <Age time={asking.last_used_at} />. This cannot be undone.</p>
   </ConfirmDialog>
 {/if}

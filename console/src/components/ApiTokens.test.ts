@@ -27,6 +27,6 @@ test('a token is revoked after a question', async () => {
   const revoke = vi.spyOn(access, 'revoke').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const { findByRole, getByRole } = render(ApiTokens);
   await fireEvent.click(await findByRole('button', { name: 'Revoke dashboards' }));
-  await fireEvent.submit(getByRole('button', { name: 'Revoke 1 token', hidden: true }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Revoke token', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(revoke).toHaveBeenCalledWith('3'));
 });

@@ -20,7 +20,7 @@
       <span class="what">
         <span title={item.address}>{oneLine(item.actor.name)}{item.actor.kind === 'token' ? ' (API token)' : ''}</span>
         <strong title={oneLine(item.action)}>{oneLine(actionWords(item.action))}</strong>
-        {#if item.action.startsWith('session.')}<!-- who signed in is who did it -->{:else if ofOne}it{:else if href}<a {href}><bdi>{oneLine(objectWords(item.object), 80)}</bdi></a>{:else}<bdi>{oneLine(objectWords(item.object), 80)}</bdi>{/if}
+        {#if item.action.startsWith('session.')}<!-- who signed in is who did it -->{:else if ofOne}this {objectWords(item.object.split('/')[0] ?? '')}{:else if href}<a {href}><bdi>{oneLine(objectWords(item.object), 80)}</bdi></a>{:else}<bdi>{oneLine(objectWords(item.object), 80)}</bdi>{/if}
       </span>
       {#if changed(item.before, item.after).length > 0}
         <ul class="changes">

@@ -16,7 +16,7 @@
 
 <div class="guide">
 <p class="place">
-  Agents connect to <code>{place.endpoint}</code> <CopyButton text={place.endpoint} what="agent address" />
+  OpAMP endpoint <code>{place.endpoint}</code> <CopyButton text={place.endpoint} what="agent address" />
 </p>
 {#if fingerprint}
   <p class="place muted small">CA public key fingerprint (SHA-256): <code>{fingerprint}</code>.</p>

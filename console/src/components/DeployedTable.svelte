@@ -12,7 +12,7 @@
 </script>
 
 <table class="list">
-  <caption class="visually-hidden">Services of the deployment</caption>
+  <caption class="visually-hidden">Deployed services</caption>
   <thead><tr><th scope="col">Service</th><th scope="col">State</th><th scope="col">Release</th><th scope="col" title="ready replicas of the new release">Ready</th></tr></thead>
   <tbody>
     {#each deployment.services as one (one.name)}
@@ -25,7 +25,7 @@
         </td>
         <td>{stepWords(one)}</td>
         <td>
-          {#if one.to === null}<span class="muted">scaled to zero</span>
+          {#if one.to === null}<span class="muted">–</span>
           {:else if isOver(deployment) && deployment.state !== 'done'}<span class="muted">–</span>
           {:else}
             {number(one.ready)} of {number(one.wanted)}

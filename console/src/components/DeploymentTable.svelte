@@ -10,7 +10,7 @@
   /** `small`: of one project, with little room. */
   const { deployments, small = false }: { deployments: Deployment[]; small?: boolean } = $props();
   const COLUMNS = [
-    { id: 'no', head: 'Number', least: 60 }, { id: 'state', head: 'State', least: 110 }, { id: 'project', head: 'Project', least: 90 }, { id: 'services', head: 'Services', least: 140, fold: 2 },
+    { id: 'no', head: 'ID', least: 60 }, { id: 'state', head: 'State', least: 110 }, { id: 'project', head: 'Project', least: 90 }, { id: 'services', head: 'Services', least: 140, fold: 2 },
     { id: 'started', head: 'Started', least: 140, fold: 1, label: '' }, { id: 'why', head: 'Message', least: 180, fold: 3 },
   ];
   const columns = $derived(small ? COLUMNS.filter((column) => ['no', 'state', 'started'].includes(column.id)) : COLUMNS);

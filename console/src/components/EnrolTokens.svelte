@@ -44,7 +44,7 @@
 <p class="small make"><a href="/connect">Create a token and connect an agent</a></p>
 
 {#if asking}
-  <ConfirmDialog title="Revoke the enrolment token {oneLine(asking.label, 40)}?" action="Revoke 1 token and disconnect {count(asking.agents, 'agent')}" danger typed={asking.agents > 0 ? asking.label : null} command="muster tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Revoke the enrolment token {oneLine(asking.label, 40)}?" action="Revoke token and disconnect {count(asking.agents, 'agent')}" danger typed={asking.agents > 0 ? asking.label : null} command="muster tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
     <p>
       <strong><bdi>{oneLine(asking.label)}</bdi></strong>: {asking.agents > 0
         ? `the ${count(asking.agents, 'agent')} that enrolled with it ${asking.agents === 1 ? 'is' : 'are'} disconnected immediately and cannot reconnect without a new token.`

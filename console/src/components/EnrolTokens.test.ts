@@ -28,6 +28,6 @@ test('a token is revoked after a question that names its reach', async () => {
   const revoke = vi.spyOn(access, 'revokeEnrolToken').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const { findByRole, getByRole } = render(EnrolTokens);
   await fireEvent.click(await findByRole('button', { name: 'Revoke the enrolment token edge' }));
-  await fireEvent.submit(getByRole('button', { name: 'Revoke 1 token and disconnect 0 agents', hidden: true }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Revoke token and disconnect 0 agents', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(revoke).toHaveBeenCalledWith('3'));
 });

@@ -3,6 +3,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { ApiError } from '../lib/api';
+  import { visible } from '../lib/text';
   import Notice from './Notice.svelte';
 
   interface Props {
@@ -16,8 +17,8 @@
 </script>
 
 {#if error}
-  <Notice tone="bad" title="{what}: {reason}" raw={error.status === 412 ? null : error.message}>
-    {#if error.status === 412}The latest version has been loaded. Review it and try again.{/if}
+  <Notice tone="bad" title="{what}: {reason}">
+    {#if error.status === 412}The latest version has been loaded. Review it and try again.{:else}<bdi>{visible(error.message)}</bdi>{/if}
     {#if children}{@render children()}{/if}
   </Notice>
 {/if}

@@ -45,7 +45,7 @@
       <li><button type="button" aria-pressed={at === open} onclick={() => ((removing = false), onopen(at))}><bdi>{visible(fileLabel(file.name))}</bdi>{#if faulty(file.name)}<span class="faulty" title="has errors"> !</span>{/if}</button></li>
     {/each}
   </ul>
-  <button type="button" class="button plain" onclick={add} disabled={files.length >= 64}>Add a file</button>
+  <button type="button" class="button plain" onclick={add} disabled={files.length >= 64}>Add file</button>
 </div>
 <div class="name">
   <label for="{id}-name">File name</label>

@@ -23,6 +23,6 @@ test('a file with text is removed only when asked twice', async () => {
 test('another file gives the unnamed one a name', async () => {
   const onchange = vi.fn();
   const { getByRole } = render(FileTabs, { props: { files: [{ name: '', body: 'x' }], open: 0, problems: [], onopen: () => {}, onchange } });
-  await fireEvent.click(getByRole('button', { name: 'Add a file' }));
+  await fireEvent.click(getByRole('button', { name: 'Add file' }));
   expect(onchange).toHaveBeenCalledWith([{ name: 'collector.yaml', body: 'x' }, { name: 'file-2.yaml', body: '' }]);
 });

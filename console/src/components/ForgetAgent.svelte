@@ -31,7 +31,7 @@
 </script>
 
 <div class="forget">
-  <button type="button" class="button" disabled={!gone} aria-describedby="{id}-why" onclick={() => ((asking = true), (typed = ''))}>Forget this agent</button>
+  <button type="button" class="button" disabled={!gone} aria-describedby="{id}-why" onclick={() => ((asking = true), (typed = ''))}>Forget agent</button>
   <span class="muted small" id="{id}-why">
     {gone ? 'Removes the agent and its data from the inventory. If it reconnects, it appears as a new agent.' : 'Only disconnected agents can be forgotten.'}
   </span>

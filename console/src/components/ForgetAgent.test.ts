@@ -6,14 +6,14 @@ import ForgetAgent from './ForgetAgent.svelte';
 
 test('an agent that is here cannot be forgotten, and it is said why', () => {
   const { getByRole } = render(ForgetAgent, { agent: detail() });
-  const button = getByRole('button', { name: 'Forget this agent' }) as HTMLButtonElement;
+  const button = getByRole('button', { name: 'Forget agent' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('Only disconnected agents');
 });
 
 test('the name must be typed', async () => {
   const { getByRole, getByLabelText } = render(ForgetAgent, { agent: detail({ state: 'disconnected' }) });
-  await fireEvent.click(getByRole('button', { name: 'Forget this agent' }));
+  await fireEvent.click(getByRole('button', { name: 'Forget agent' }));
   const button = getByRole('button', { name: 'Forget otelcol', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   await fireEvent.input(getByLabelText('Agent name'), { target: { value: 'otelcol' } });

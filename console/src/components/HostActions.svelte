@@ -19,6 +19,7 @@
   const { host, etag, ondone }: Props = $props();
   let asking = $state<'name' | 'mode' | 'adopting' | 'remove' | null>(null);
   let name = $state('');
+  let force = $state(false);
   const why = $derived(session.whyNot('operator'));
   const called = $derived(oneLine(host.name, 40));
   const cordoned = $derived(host.mode === 'cordoned');
@@ -32,7 +33,7 @@
   }
 
   async function remove(): Promise<void> {
-    await hosts.remove(host.id).catch(async (cause: unknown) => {
+    await hosts.remove(host.id, force).catch(async (cause: unknown) => {
       await ondone();
       throw cause;
     });
@@ -45,8 +46,8 @@
   {#if !why}
     <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
     {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
-    {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace this host</a>{/if}
-    <ActButton look="danger" why={whyNotRemove(host)} onclick={() => (asking = 'remove')}>Remove this host</ActButton>
+    {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace host</a>{/if}
+    <ActButton look="danger" why={whyNotRemove(host)} onclick={() => ((force = false), (asking = 'remove'))}>Remove host</ActButton>
   {/if}
 </div>
 
@@ -66,8 +67,9 @@
     {#each host.problems.filter((problem) => problem.includes('--adopting=false')) as problem, at (at)}<p class="muted"><bdi>{oneLine(problem)}</bdi></p>{/each}
   </ConfirmDialog>
 {:else if asking === 'remove'}
-  <ConfirmDialog title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}" act={remove} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}{force ? ' --force' : ''}" act={remove} onclose={() => (asking = null)}>
     <p><strong><bdi>{oneLine(host.name)}</bdi></strong> ({host.state}): its token is revoked and its containers are left in place. On the machine, <code>muster agent leave</code> removes what Muster installed. This cannot be undone.</p>
+    {#if host.state === 'offline'}<div class="form"><label><input type="checkbox" bind:checked={force} /> Force: treat its remaining replicas and volumes as lost</label></div>{/if}
   </ConfirmDialog>
 {/if}
 

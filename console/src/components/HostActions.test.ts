@@ -26,7 +26,7 @@ test('a host is cordoned after its plan was shown', async () => {
 
 test('a host on which something runs cannot be removed, and it is said why', () => {
   session.user = { name: 'olga', role: 'operator' };
-  const button = show().getByRole('button', { name: 'Remove this host' }) as HTMLButtonElement;
+  const button = show().getByRole('button', { name: 'Remove host' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('2 replicas are scheduled here');
 });
@@ -36,13 +36,13 @@ test('removing asks for the name', async () => {
   const remove = vi.spyOn(hosts, 'remove').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText } = show({ replicas: 0, ready: 0, state: 'offline' });
-  expect(getByRole('link', { name: 'Replace this host' }).getAttribute('href')).toBe('/hosts/add?replace=one');
-  await fireEvent.click(getByRole('button', { name: 'Remove this host' }));
+  expect(getByRole('link', { name: 'Replace host' }).getAttribute('href')).toBe('/hosts/add?replace=one');
+  await fireEvent.click(getByRole('button', { name: 'Remove host' }));
   const button = getByRole('button', { name: 'Remove one', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   await fireEvent.input(getByLabelText(/^Type one/), { target: { value: 'one' } });
   await fireEvent.submit(button.closest('form')!);
-  await vi.waitFor(() => expect(remove).toHaveBeenCalledWith('hst_1'));
+  await vi.waitFor(() => expect(remove).toHaveBeenCalledWith('hst_1', false));
   await vi.waitFor(() => expect(go).toHaveBeenCalledWith('/hosts'));
 });
 
@@ -56,5 +56,5 @@ test('a host that adopts may be let to remove, and only after its name', async (
 test('who may not act is told who may, once', () => {
   const { getAllByText, queryByRole } = show();
   expect(getAllByText(/Requires the operator role/)).toHaveLength(1);
-  expect(queryByRole('button', { name: 'Remove this host' })).toBeNull();
+  expect(queryByRole('button', { name: 'Remove host' })).toBeNull();
 });

@@ -41,7 +41,7 @@
 
 <Fault what="Could not load agents" error={list.error} />
 {#if list.value && list.value.items.length > 0}
-  <Table caption="Agents on this machine" columns={COLUMNS} rows={list.value.items} key={(agent) => agent.instance_uid} {cell} />
+  <Table caption="Agents on this host" columns={COLUMNS} rows={list.value.items} key={(agent) => agent.instance_uid} {cell} />
   <p class="small"><a href="/agents?selector={encodeURIComponent(selector)}">{list.value.total > list.value.items.length ? `View all ${number(list.value.total)} in the agent list` : 'View in the agent list'}</a></p>
 {:else if list.value}
   <p class="muted">No agents. Any agent that reports <code>host.id={oneLine(host.machine_id, 80)}</code> appears here automatically. <a href="/connect">Connect an agent</a></p>

@@ -26,7 +26,7 @@
 {/snippet}
 
 {#if replicas.length === 0}<p class="muted">None.</p>
-{:else}<Table caption="Replicas of the host" columns={COLUMNS} rows={replicas} key={(replica) => replica.id} {cell} />{/if}
+{:else}<Table caption="Host replicas" columns={COLUMNS} rows={replicas} key={(replica) => replica.id} {cell} />{/if}
 
 <style>
   .phase { display: block; }

@@ -13,7 +13,7 @@
 
   const { list }: { list: Watched<{ items: JoinToken[] }> } = $props();
   const COLUMNS = [
-    { id: 'no', head: 'Number', least: 60 }, { id: 'state', head: 'State', least: 120 }, { id: 'for', head: 'For', least: 110 }, { id: 'made', head: 'Created', least: 150, fold: 3 },
+    { id: 'no', head: 'ID', least: 60 }, { id: 'state', head: 'State', least: 120 }, { id: 'for', head: 'For', least: 110 }, { id: 'made', head: 'Created', least: 150, fold: 3 },
     { id: 'joined', head: 'Joined', least: 120, fold: 2 }, { id: 'does', head: 'Actions', least: 76, fold: 1, label: '' },
   ];
   let asking = $state.raw<JoinToken | null>(null);
@@ -40,7 +40,7 @@
 {:else if list.value}<p class="muted small">None yet</p>{/if}
 
 {#if asking}
-  <ConfirmDialog title="Revoke join token {asking.id}?" action="Revoke 1 token" danger command="muster hosts tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
+  <ConfirmDialog title="Revoke join token {asking.id}?" action="Revoke token" danger command="muster hosts tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>
     <p>Token <strong>{asking.id}</strong> ({oneLine(tokenFor(asking))}): its join command will stop working. This cannot be undone, but you can generate a new one.</p>
   </ConfirmDialog>
 {/if}

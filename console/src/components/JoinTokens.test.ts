@@ -23,7 +23,7 @@ test('a token that waits is taken back after a question; one that was used leads
   expect(getByRole('link', { name: 'one' }).getAttribute('href')).toBe('/hosts/one');
   expect(queryByRole('button', { name: 'Revoke join token 3' })).toBeNull();
   await fireEvent.click(getByRole('button', { name: 'Revoke join token 4' }));
-  await fireEvent.submit(getByRole('button', { name: 'Revoke 1 token', hidden: true }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Revoke token', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(revoke).toHaveBeenCalledWith('4'));
 });
 

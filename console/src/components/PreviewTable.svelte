@@ -20,8 +20,6 @@
       { word: 'overridden', amount: preview.overridden },
     ].filter((one) => one.amount > 0),
   );
-  /** "28 get it, 1 has it". */
-  const wordsOf = (word: string, amount: number): string | null => ({ gets: amount === 1 ? 'gets it' : 'get it', 'has it': amount === 1 ? 'has it' : 'have it' })[word] ?? null;
 </script>
 
 {#snippet cell(id: string, agent: PreviewAgent)}
@@ -35,7 +33,7 @@
 {/snippet}
 
 <ul class="counts" aria-label="Outcome summary">
-  {#each counts as { word, amount } (word)}<li><strong>{number(amount)}</strong> <StatusMark kind="outcome" {word} text={wordsOf(word, amount)} /></li>{/each}
+  {#each counts as { word, amount } (word)}<li><strong>{number(amount)}</strong> <StatusMark kind="outcome" {word} /></li>{/each}
 </ul>
 {#if preview.agents.length > 0}
   <Table caption="Matching agents" columns={COLUMNS} rows={preview.agents} key={(agent) => agent.instance_uid} {cell} has={(id, agent) => id !== 'host' || Boolean(agent.host)} />

@@ -54,12 +54,12 @@
   <label>Registry <input class="field" bind:value={form.registry} placeholder="registry.example:5000" autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>User <input class="field" bind:value={form.username} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Password or token <input class="field" type="password" bind:value={form.password} autocomplete="new-password" /></label>
-  <ActButton submit {why}>Save 1 registry</ActButton>
+  <ActButton submit {why}>Save registry</ActButton>
 </form>
 <Fault what="Could not save" {error} />
 
 {#if removing}
-  <ConfirmDialog title="Remove the registry {removing.registry}?" action="Remove 1 registry" danger typed={removing.registry} command="muster registries rm {shellQuote(removing.registry)}" act={remove} onclose={() => (removing = null)}>
+  <ConfirmDialog title="Remove the registry {removing.registry}?" action="Remove registry" danger typed={removing.registry} command="muster registries rm {shellQuote(removing.registry)}" act={remove} onclose={() => (removing = null)}>
     <p>Hosts will pull from {removing.registry} anonymously, so images that require {removing.username} will fail to pull. Running containers are not affected.</p>
   </ConfirmDialog>
 {/if}

@@ -20,7 +20,7 @@
   }
 </script>
 
-<div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => ((asking = true), (volumes = false))}>Remove this project</ActButton></div>
+<div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => ((asking = true), (volumes = false))}>Remove project</ActButton></div>
 
 {#if asking}
   <ConfirmDialog title="Remove the project {project.name}?" action={volumes ? `Remove ${count(project.services.length, 'service')} and ${count(project.volumes.length, 'volume')}` : `Remove ${count(project.services.length, 'service')}`} danger typed={project.name} {why} command="muster projects rm {shellQuote(project.name)}{volumes ? ' --volumes' : ''}" act={remove} onclose={() => (asking = false)}>

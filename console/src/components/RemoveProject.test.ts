@@ -18,7 +18,7 @@ test('volumes stay unless it is said otherwise, and the name must be typed', asy
   const remove = vi.spyOn(services, 'removeProject').mockResolvedValue({ value: undefined, etag: null, status: 204 });
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText, getByText } = render(RemoveProject, { project });
-  await fireEvent.click(getByRole('button', { name: 'Remove this project' }));
+  await fireEvent.click(getByRole('button', { name: 'Remove project' }));
   await fireEvent.click(getByLabelText(/^Permanently delete it and all data in it/));
   getByText('Requires the admin role; your role is operator.');
   await fireEvent.click(getByLabelText(/^Keep 1 volume: data/));

@@ -117,14 +117,14 @@
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}
-  <ConfirmDialog title="Edit assignment" action="Save 1 assignment" command={setCommand(assignment.id, change)} act={save} onclose={close}>
+  <ConfirmDialog title="Edit assignment" action="Save assignment" command={setCommand(assignment.id, change)} act={save} onclose={close}>
     <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
     <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `revision ${assignment.settled_revision}`}. Agents that no longer match keep their configuration unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
-  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear configuration on ${count(p.eligible, 'agent')}` : 'Delete 1 assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
+  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear configuration on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
     <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current configuration on {count(p.eligible, 'agent')}, unmanaged.</span></label>
     <label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: agents are offered an empty configuration. The effect depends on the agent; a Collector may stop.</span></label>

@@ -71,13 +71,13 @@
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Value <input class="field" type="password" bind:value={text} autocomplete="new-password" disabled={file !== null} /></label>
   <label>or a file <input type="file" bind:this={picker} onchange={(event) => (file = event.currentTarget.files?.[0] ?? null)} /></label>
-  <ActButton submit {why}>{known ? 'Update secret' : 'Set 1 secret'}</ActButton>
+  <ActButton submit {why}>{known ? 'Update secret' : 'Set secret'}</ActButton>
 </form>
 <Fault what="Could not save" {error} />
 <p class="muted small" role="status">{done ? `${done} is set. ` : ''}Running services receive the new value on their next deployment. Values are never shown again.</p>
 
 {#if removing}
-  <ConfirmDialog title="Remove the secret {removing.name}?" action="Remove 1 secret" danger typed={removing.name} command="muster secrets rm {shellQuote(`${project}/${removing.name}`)}" act={remove} onclose={() => (removing = null)}>
+  <ConfirmDialog title="Remove the secret {removing.name}?" action="Remove secret" danger typed={removing.name} command="muster secrets rm {shellQuote(`${project}/${removing.name}`)}" act={remove} onclose={() => (removing = null)}>
     <p>{removing.name} of {project}: existing replicas keep it until they are replaced; new deployments cannot reference it.{removing.used_by.length > 0 ? ` Used by ${removing.used_by.join(', ')}.` : ''}</p>
   </ConfirmDialog>
 {/if}

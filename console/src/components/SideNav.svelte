@@ -29,7 +29,7 @@
       { href: '/deployments', label: 'Deployments', pages: ['deployments', 'deployment'] },
     ],
     Administration: [
-      { href: '/activity', label: 'Activity', pages: ['activity'] },
+      { href: '/activity', label: 'Audit log', pages: ['activity'] },
       { href: '/settings', label: 'Settings', pages: ['settings'] },
     ],
   };

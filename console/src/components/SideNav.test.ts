@@ -10,7 +10,7 @@ test('pages are grouped by Fleet, Hosts and Administration', () => {
   const links = (name: string) => within(getByRole('group', { name })).getAllByRole('link').map((link) => link.textContent);
   expect(links('Fleet')).toEqual(['Agents', 'Configurations', 'Assignments', 'Connect']);
   expect(links('Hosts')).toEqual(['Hosts', 'Services', 'Deployments']);
-  expect(links('Administration')).toEqual(['Activity', 'Settings']);
+  expect(links('Administration')).toEqual(['Audit log', 'Settings']);
 });
 
 test('a detail page marks its section as current', () => {

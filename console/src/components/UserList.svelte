@@ -63,7 +63,7 @@
     disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working.', 'set --disable'],
     enable: [`Enable ${user}?`, 'Enable 1 user', 'The user can sign in again.', 'set --enable'],
     reset: [`Reset the password of ${user}?`, 'Reset password', 'The old password stops working at once and the user is signed out everywhere.', 'set --new-password'],
-    delete: [`Delete ${user}?`, 'Delete 1 user', 'The user is signed out everywhere. Their audit log entries are kept. This cannot be undone.', 'rm'],
+    delete: [`Delete ${user}?`, 'Delete user', 'The user is signed out everywhere. Their audit log entries are kept. This cannot be undone.', 'rm'],
   }) as const;
 </script>
 
@@ -93,7 +93,7 @@
 <form class="fields" onsubmit={add}>
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Role <select class="field" bind:value={role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
-  <ActButton submit {why}>Add a user</ActButton>
+  <ActButton submit {why}>Add user</ActButton>
 </form>
 <p class="muted small">{role}: {ROLE_WORDS[role]}. A password is generated and shown once.</p>
 

@@ -17,7 +17,7 @@ test('a user is added with a password that is shown once', async () => {
   vi.spyOn(access, 'addUser').mockResolvedValue({ value: { ...olga, name: 'eve', password: 'made-by-server' }, etag: null, status: 201 });
   const { getByLabelText, getByRole, findByText } = render(UserList);
   await fireEvent.input(getByLabelText('Name'), { target: { value: 'eve' } });
-  await fireEvent.submit(getByRole('button', { name: 'Add a user' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Add user' }).closest('form')!);
   await findByText('made-by-server');
 });
 

@@ -66,7 +66,7 @@
   <form onsubmit={(event) => set(event, name)}>
     <label for="{id}-secret-{name}">The secret <code>{name}</code> of {project} is <span class="missing">not set</span>. Value</label>
     <input class="field" type="password" id="{id}-secret-{name}" bind:value={contents[name]} autocomplete="new-password" />
-    <ActButton submit why={session.whyNot('operator') ?? (contents[name] ? null : 'Enter a value.')}>Set 1 secret</ActButton>
+    <ActButton submit why={session.whyNot('operator') ?? (contents[name] ? null : 'Enter a value.')}>Set secret</ActButton>
   </form>
 {/each}
 <Fault what="Could not save" {error} />

@@ -27,7 +27,7 @@ test('a secret is set in place, and then it is asked again', async () => {
   const onset = vi.fn();
   const { getByLabelText, getByRole } = render(WishInputs, { ...props, onset });
   await fireEvent.input(getByLabelText(/^The secret db of shop is/), { target: { value: 'hush' } });
-  await fireEvent.submit(getByRole('button', { name: 'Set 1 secret' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Set secret' }).closest('form')!);
   await vi.waitFor(() => expect(onset).toHaveBeenCalled());
   expect(set).toHaveBeenCalledWith('shop', 'db', new TextEncoder().encode('hush'));
 });

@@ -83,7 +83,7 @@ export const hosts = {
   list: (): Promise<{ items: Host[] }> => api.get('/hosts'),
   get: (host: string): Promise<Tagged<Host>> => api.tagged(hostPath(host)),
   change: (host: string, change: HostChange, etag: string | null): Promise<Tagged<Host>> => api.write('PATCH', hostPath(host), change, etag),
-  remove: (host: string): Promise<Tagged<void>> => api.write('DELETE', hostPath(host)),
+  remove: (host: string, force = false): Promise<Tagged<void>> => api.write('DELETE', `${hostPath(host)}${force ? '?force=true' : ''}`),
   log: (host: string, limit: number): Promise<{ items: HostLogLine[] }> => api.get(`${hostPath(host)}/log?limit=${limit}`),
   tokens: (): Promise<{ items: JoinToken[] }> => api.get('/join-tokens'),
   addToken: async (name: string, seconds: number, inPlaceOf: string): Promise<CreatedJoinToken> => {

@@ -13,7 +13,7 @@ export const KEYS = [
   { keys: 'g r', does: 'go to assignments' },
   { keys: 'g h', does: 'go to hosts' },
   { keys: 'g s', does: 'go to services' },
-  { keys: 'g y', does: 'go to activity' },
+  { keys: 'g y', does: 'go to audit log' },
   { keys: 'g t', does: 'go to settings' },
   { keys: 'g n', does: 'how to connect an agent' },
   { keys: 'Esc', does: 'close, clear the search, or go one level up' },

@@ -50,8 +50,8 @@ const ASSIGNMENT: Record<string, Mark> = {
 };
 
 const OUTCOME: Record<string, Mark> = {
-  gets: { word: 'gets', shape: 'arrow', tone: 'info', means: 'will receive the revision' },
-  'has it': { word: 'has it', shape: 'check', tone: 'ok', means: 'already running the revision' },
+  gets: { word: 'will update', shape: 'arrow', tone: 'info', means: 'will receive the revision' },
+  'has it': { word: 'up to date', shape: 'check', tone: 'ok', means: 'already running the revision' },
   offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'will receive the revision when it connects' },
   'not configurable': CONFIG['not configurable']!,
   outranked: { word: 'outranked', shape: 'dash', tone: 'warn', means: 'another assignment takes precedence' },
@@ -69,7 +69,7 @@ const HOST: Record<string, Mark> = {
 
 const REPLICA: Record<string, Mark> = {
   starting: { word: 'starting', shape: 'arrow', tone: 'info', means: 'being created or not ready yet' },
-  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'works' },
+  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'passing its health check' },
   running: { word: 'running', shape: 'check', tone: 'ok', means: 'running, with no health check' },
   unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'running, but failing its health check' },
   completed: { word: 'completed', shape: 'check', tone: 'ok', means: 'exited with code 0' },

@@ -1,7 +1,7 @@
 // What a Compose file wants beside itself, from its text and from what the server says.
 import { expect, test } from 'vitest';
 import { ApiError } from './api';
-import { firstWords, missingIn, nameIn, outlookOf, outlookOfError, variablesIn, wishOf } from './wish';
+import { firstWords, nameIn, outlookOf, outlookOfError, variablesIn, wishOf } from './wish';
 
 const plan = { project: 'shop', services: [], warnings: [] as string[], refusals: [] as string[], text: [] };
 
@@ -22,16 +22,6 @@ test('a refusal about the files is problems or a sentence; no answer is an error
   expect(outlookOfError(new ApiError(422, 'bad', 'x', 'files', null, { problems: [problem] })).problems).toEqual([problem]);
   expect(outlookOfError(new ApiError(422, 'bad', 'there is no Compose file')).faults).toEqual(['there is no Compose file']);
   expect(outlookOfError(new ApiError(0, 'no answer', 'gone')).error?.status).toBe(0);
-});
-
-test('what is missing is read from the words of the server', () => {
-  const message = (text: string) => ({ file: '', line: 0, column: 0, severity: 'error' as const, message: text });
-  const missing = missingIn({
-    plan: { ...plan, refusals: ['the secret db is not set: muster secrets set shop/db sets it'] }, error: null,
-    problems: [message('services.web.image: the variable TAG must be set: a version'), message('services.web.env_file: the file "./web.env" was not given')],
-    faults: ['the file ./key.txt that the Compose files name was not sent along', 'the secret k wants the variable KEY, which is not set'],
-  });
-  expect(missing).toEqual({ variables: ['TAG', 'KEY'], files: ['./web.env', './key.txt'], secrets: ['db'] });
 });
 
 test('what has to be given first is said by the button', () => {

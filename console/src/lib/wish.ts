@@ -1,5 +1,5 @@
 // What a Compose file wants beside itself: values of variables, files that it names, secrets that must be there. Variables
-// are read from the text; what is missing the server says in words, which are read here to put the fix beside them.
+// are read from the text; compose-inputs.ts finds which inputs are missing.
 import { asApiError, ApiError } from './api';
 import type { Problem } from './configs';
 import { base64, type Plan, type Wish } from './services';
@@ -67,16 +67,6 @@ export interface Missing {
   variables: string[];
   files: string[];
   secrets: string[];
-}
-
-export function missingIn({ plan, problems, faults }: Outlook): Missing {
-  const said = [...problems.map((one) => one.message), ...faults, ...(plan?.refusals ?? [])];
-  const all = (pattern: RegExp): string[] => [...new Set(said.flatMap((text) => pattern.exec(text)?.[1] ?? []))];
-  return {
-    variables: all(/(?:the|wants the) variable "?([A-Za-z_][A-Za-z0-9_]*)"?,? (?:which )?(?:is not set|must be set)/),
-    files: all(/the file "?(.+?)"? (?:that the Compose files name was not sent along|was not given)/),
-    secrets: all(/^the secret (\S+) is not set/),
-  };
 }
 
 /** What has to be given on the page before the file can be deployed: "Set the secret mail first."; null when nothing has. */

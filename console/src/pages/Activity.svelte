@@ -3,6 +3,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import AuditList from '../components/AuditList.svelte';
   import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
   import { ACTIONS, actionSentence, audit, FILTERS } from '../lib/audit';
   import { router } from '../lib/router.svelte';
@@ -20,7 +21,7 @@
     void filter;
     void list.now();
   });
-  const sentence = $derived(!list.value ? 'Activity' : list.value.total === 0 ? (filtered ? 'No matching events' : 'No activity yet') : `${count(list.value.total, 'event')}${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
+  const sentence = $derived(!list.value ? null : list.value.total === 0 ? (filtered ? 'No matching events' : 'No activity yet') : `${count(list.value.total, 'event')}${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
   const words = $derived(FILTERS.filter((key) => filter[key]).map((key) => `--${key} ${shellQuote(filter[key] ?? '')}`));
   const query = $derived(String(new URLSearchParams(Object.entries(filter).filter(([, value]) => value))));
   const exported = (format: string): string => `${api.base}/audit/export?${new URLSearchParams([['format', format], ...Object.entries(filter).filter(([key, value]) => value && key !== 'cursor')])}`;
@@ -40,11 +41,11 @@
   };
 </script>
 
-<svelte:head><title>Activity · Muster</title></svelte:head>
+<svelte:head><title>Audit log · Muster</title></svelte:head>
 
 <div class="page">
   <header>
-    <h1>{sentence}</h1>
+    <PageTitle title="Audit log" summary={sentence} />
     <p class="muted">The audit log records every change with before and after values. It stores revisions and hashes, never secrets or configuration contents.</p>
   </header>
   <div class="filters" role="search">
@@ -64,10 +65,10 @@
       <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
     {/if}
   </div>
-  <Fault what="Could not load activity" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
+  <Fault what="Could not load the audit log" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && list.value.items.length > 0}
     <AuditList items={list.value.items} />
-    <nav class="actions" aria-label="Activity pagination">
+    <nav class="actions" aria-label="Pagination">
       {#if filter.cursor}<button type="button" class="button" onclick={() => change({})}>Newest</button>{/if}
       {#if list.value.next_cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.next_cursor ?? '' })}>Older</button>{/if}
     </nav>

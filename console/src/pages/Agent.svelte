@@ -49,7 +49,8 @@
 
 <div class="page">
   {#if error}
-    {#if error.status === 404}
+    <!-- 400: the address does not hold a valid ID. -->
+    {#if error.status === 404 || error.status === 400}
       <h1>Agent not found</h1>
       <p>It may have been forgotten, or have expired: <code>{oneLine(uid)}</code></p>
       <p><a href="/agents">View agents</a></p>
@@ -75,7 +76,7 @@
       {:else if agent.replaces}
         <p class="small muted">Replaces <a href={agentHref(agent.replaces)}>an older agent</a>.</p>
       {/if}
-      <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'past', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
+      <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'timeline', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
     </header>
     <AgentReport {agent} ondone={() => paced.soon()} />
     <ForgetAgent {agent} />

@@ -11,6 +11,7 @@
   import ColumnPicker from '../components/ColumnPicker.svelte';
   import ConnectGuide from '../components/ConnectGuide.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import SavedViews from '../components/SavedViews.svelte';
   import { columnsOf } from '../lib/agent-columns';
   import { AgentList } from '../lib/agent-list.svelte';
@@ -104,7 +105,7 @@
 <svelte:head><title>Agents · Muster</title></svelte:head>
 
 <div class="page">
-  <h1>{sentence ?? 'Agents'}</h1>
+  <PageTitle title="Agents" summary={sentence} />
 
   {#if !teaches}
     <AgentFilters {query} error={list.error} onchange={change} />

@@ -7,6 +7,7 @@
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import RolloutActions from '../components/RolloutActions.svelte';
   import Section from '../components/Section.svelte';
   import StageBar from '../components/StageBar.svelte';
@@ -46,12 +47,12 @@
   const former = $derived(one && seen ? formerOf(one, seen.revisions) : null);
   const facts = $derived<Fact[]>(one ? [
     { name: 'Configuration', value: what },
-    { name: 'Agents', value: selectorWords(one.selector), code: true },
+    { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
-    { name: 'Batch', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
+    { name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
     { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `revision ${former.revision}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
     { name: 'Created', value: made },
-    { name: 'Changed', value: changed },
+    { name: 'Updated', value: changed },
   ] : []);
   const left = $derived(one ? [
     [one.progress.incapable, 'cannot be configured'] as const,
@@ -75,8 +76,8 @@
     <p>It may have been deleted. <a href="/assignments">View assignments</a></p>
   {:else}
     <header>
-      <p class="small"><a href="/assignments">Assignments</a> / assignment {id}</p>
-      <h1>{one ? assignmentSentence(one) : 'Assignment'}</h1>
+      <p class="small"><a href="/assignments">Assignments</a></p>
+      <PageTitle title="Assignment {id}" summary={one && assignmentSentence(one)} />
       {#if one}<p><StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} />{#if one.state === 'paused'}{' '}<span class="muted small">since <Age time={one.updated_at} /></span>{/if}</p>{/if}
     </header>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>

@@ -4,6 +4,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PreviewTable from '../components/PreviewTable.svelte';
   import Section from '../components/Section.svelte';
   import SelectorInput from '../components/SelectorInput.svelte';
@@ -124,7 +125,7 @@
 <div class="page">
   <header>
     <p class="small"><a href="/assignments">Assignments</a></p>
-    <h1>{sentence}</h1>
+    <PageTitle title="New assignment" summary={sentence} />
   </header>
   <div class="compose">
     <form onsubmit={assign}>
@@ -136,7 +137,7 @@
       </label>
       <label>Revision
         <select class="field" value={String(plan.revision ?? '')} onchange={(event) => (plan.revision = Number(event.currentTarget.value) || null)}>
-          <option value="">the latest{revisions[0] ? ` (${revisions[0].number})` : ''}</option>
+          <option value="">latest{revisions[0] ? ` (${revisions[0].number})` : ''}</option>
           {#each revisions as one (one.number)}<option value={String(one.number)}>{one.number}: {oneLine(one.message, 40)}</option>{/each}
         </select>
       </label>
@@ -163,7 +164,7 @@
           {#if preview.changes > 0}
             <ul class="effects">
               {#each taken as one (`${one.config} ${one.revision}`)}
-                <li>Replaces <a href={configHref(one.config, one.revision)}>{one.config} revision {one.revision}</a> on {count(one.agents, 'agent')}{#each one.assignments as id, at (id)}{at === 0 ? ', which ' : ' or '}<a href={assignmentHref(id)}>assignment {id}</a>{/each}{one.assignments.length > 0 ? ' gives' : ''}.</li>
+                <li>Replaces <a href={configHref(one.config, one.revision)}>{one.config} revision {one.revision}</a> on {count(one.agents, 'agent')}{#each one.assignments as id, at (id)}{at === 0 ? ', from ' : ' or '}<a href={assignmentHref(id)}>assignment {id}</a>{/each}.</li>
               {:else}<li>No assigned configuration is replaced.</li>{/each}
               <li>Applying a configuration can restart the agent: the supervisor restarts its Collector, which may lose data buffered in memory.</li>
             </ul>

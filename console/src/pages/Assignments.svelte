@@ -4,6 +4,7 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import StageBar from '../components/StageBar.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
@@ -17,8 +18,8 @@
   import { Watched } from '../lib/watched.svelte';
 
   const COLUMNS = [
-    { id: 'no', head: 'Number', least: 56 }, { id: 'state', head: 'State', least: 104 }, { id: 'name', head: 'Assignment', least: 160 }, { id: 'priority', head: 'Priority', least: 60, fold: 3 },
-    { id: 'progress', head: 'Progress', least: 220, fold: 1, label: '', class: 'wide' }, { id: 'changed', head: 'Changed', least: 80, fold: 2 },
+    { id: 'no', head: 'ID', least: 56 }, { id: 'state', head: 'State', least: 104 }, { id: 'name', head: 'Assignment', least: 160 }, { id: 'priority', head: 'Priority', least: 60, fold: 3 },
+    { id: 'progress', head: 'Progress', least: 220, fold: 1, label: '', class: 'wide' }, { id: 'changed', head: 'Updated', least: 80, fold: 2 },
   ];
   const STATES = ['rolling', 'paused', 'done', 'aborted', 'clearing'];
   const filter = $derived(Object.fromEntries([...new URLSearchParams(router.search)].filter(([key, value]) => ['config', 'state', 'cursor'].includes(key) && value)));
@@ -29,7 +30,7 @@
     void list.now();
   });
   const sentence = $derived.by(() => {
-    if (!list.value) return 'Assignments';
+    if (!list.value) return null;
     if (list.value.total === 0) return Object.keys(filter).length ? 'No matching assignments' : 'No assignments yet';
     return assignmentsSentence(list.value.items, list.value.total);
   });
@@ -45,7 +46,7 @@
   {:else if id === 'state'}<StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} />
   {:else if id === 'name'}
     <a href={assignmentHref(one.id)} data-row><bdi>{oneLine(selectorWords(one.selector), 100)}</bdi></a>
-    <span class="small what">gets <a href={configHref(one.config)}>{one.config}</a> revision {one.revision}</span>
+    <span class="small what"><a href={configHref(one.config)}>{one.config}</a> revision {one.revision}</span>
   {:else if id === 'priority'}{one.priority}
   {:else if id === 'progress'}<StageBar assignment={one} small /><span class="small muted">{progressWords(one)}</span>
   {:else}<Age time={one.updated_at} />{/if}
@@ -55,7 +56,7 @@
 
 <div class="page">
   <header>
-    <h1>{sentence}</h1>
+    <PageTitle title="Assignments" summary={sentence} />
     <p class="muted">An assignment applies a configuration to all current and future agents that match its selector. If several match, the highest priority wins.</p>
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>

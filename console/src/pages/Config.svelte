@@ -100,7 +100,7 @@
           {/if}
           {#each seen.uses as assignment (assignment.id)}
             <RolloutLine {assignment} />
-            {#if behind.includes(assignment)}<p class="small behind"><a href="{assignmentHref(assignment.id)}?roll={config.revision}">Roll out revision {config.revision} there</a></p>{/if}
+            {#if behind.includes(assignment)}<p class="small behind"><a href="{assignmentHref(assignment.id)}?roll={config.revision}">Roll out revision {config.revision}</a></p>{/if}
           {:else}<p class="muted small">Not assigned.</p>{/each}
         </Section>
         <Section title="History" aside={count(seen.history.length, 'revision')}><RevisionList {name} revisions={seen.history} /></Section>
@@ -116,7 +116,7 @@
   </ConfirmDialog>
 {/if}
 {#if describing}
-  <ConfirmDialog title="Describe {name}" action="Save the description of {name}" act={describe} onclose={() => (describing = false)}>
+  <ConfirmDialog title="Edit description" action="Save description" act={describe} onclose={() => (describing = false)}>
     <label>Description <input class="field full" bind:value={text} maxlength="500" autocomplete="off" /></label>
   </ConfirmDialog>
 {/if}

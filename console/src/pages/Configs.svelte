@@ -5,6 +5,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import CodeView from '../components/CodeView.svelte';
   import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
   import { configs, type ConfigSummary } from '../lib/configs';
@@ -36,7 +37,7 @@
   }
 
   const sentence = $derived.by(() => {
-    if (!list.value) return 'Configurations';
+    if (!list.value) return null;
     if (list.value.total === 0) return q ? 'No matching configurations' : 'No configurations yet';
     const unused = list.value.items.filter((one) => one.assignments === 0).length;
     return `${count(list.value.total, 'configuration')}${unused ? `, ${number(unused)} unassigned` : ''}.`;
@@ -56,7 +57,7 @@
 
 <div class="page">
   <header>
-    <h1>{sentence}</h1>
+    <PageTitle title="Configurations" summary={sentence} />
     <p class="muted">A configuration is a set of files with numbered revisions. Use an assignment to roll a revision out to agents.</p>
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>

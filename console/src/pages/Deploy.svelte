@@ -8,11 +8,13 @@
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PlanList from '../components/PlanList.svelte';
   import ProblemList from '../components/ProblemList.svelte';
   import Section from '../components/Section.svelte';
   import WishInputs from '../components/WishInputs.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
+  import { missingInputs } from '../lib/compose-inputs';
   import { dropDraft, keepDraft, readDraft } from '../lib/drafts';
   import { clock } from '../lib/clock.svelte';
   import { live } from '../lib/live.svelte';
@@ -23,7 +25,7 @@
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { count, visible } from '../lib/text';
-  import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, missingIn, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
+  import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
 
   const asked = new URLSearchParams(router.search).get('project') ?? '';
   /** A key that no configuration can have. */
@@ -47,7 +49,7 @@
   const accessFlag = $derived(allowHostAccess ? ' --allow-host-access' : '');
   const outlook = $derived(check.outlook);
   const plan = $derived(outlook.plan);
-  const missing = $derived(missingIn(outlook));
+  const missing = $derived(missingInputs(text, given, outlook));
   const variables = $derived([...new Set([...variablesIn(text), ...missing.variables, ...Object.keys(given.variables)])]);
   const removed = $derived(plan?.services.filter((one) => one.change === 'removed') ?? []);
   const isNothing = $derived(plan !== null && plan.services.length > 0 && plan.services.every((one) => one.change === 'unchanged'));
@@ -113,7 +115,7 @@
 <div class="page">
   <header>
     <p class="small"><a href="/services">Services</a>{#if asked}{' / '}<a href={projectHref(asked)}>{asked}</a>{/if}</p>
-    <h1>{plan && !isNothing && plan.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : isNothing ? `Project ${project} is up to date` : asked ? `Deploy ${asked}` : 'Deploy a Compose file'}</h1>
+    <PageTitle title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null} />
     <p class="muted">The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.</p>
   </header>
   <div class="two">
@@ -145,7 +147,7 @@
             {@const [title = '', ...details] = refusal.split('\n')}
             <Notice tone="bad" {title}>
               {#if details.length > 0}<pre>{visible(details.join('\n'))}</pre>{/if}
-              {#if refusal.includes('muster hosts add')}<a href="/hosts/add">Add a host</a>{/if}
+              {#if refusal.includes('muster hosts add')}<a href="/hosts/add">Add host</a>{/if}
               {#if !allowHostAccess && refusal.includes('--allow-host-access')}<p>In the console, select “Allow host access” below.</p>{/if}
             </Notice>
           {/each}

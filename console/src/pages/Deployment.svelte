@@ -8,6 +8,7 @@
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import { api } from '../lib/api';
@@ -52,7 +53,7 @@
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a>{#if one}{' / '}<a href={projectHref(one.project)}>{one.project}</a>{/if} / <a href="/deployments{one ? `?project=${encodeURIComponent(one.project)}` : ''}">Deployments</a></p>
-      <h1>{one ? deploymentSentence(one) : `Deployment ${id}`}</h1>
+      <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} />
       {#if one}<p><StatusMark kind="deployment" word={one.state} /></p>{/if}
     </header>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>

@@ -4,6 +4,7 @@
   import CodeView from '../components/CodeView.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
   import { projectHref, router } from '../lib/router.svelte';
   import { isOver } from '../lib/service-words';
@@ -23,7 +24,7 @@
   });
   const of = $derived(project ? ` of ${oneLine(project, 60)}` : '');
   const sentence = $derived.by(() => {
-    if (!list.value) return `Deployments${of}`;
+    if (!list.value) return null;
     const { items, next } = list.value;
     if (items.length === 0) return `No ${before ? 'older ' : ''}deployments${of}${before ? '' : ' yet'}`;
     const open = items.filter((one) => !isOver(one)).length;
@@ -39,7 +40,7 @@
 <div class="page">
   <header>
     <p class="small"><a href="/services">Services</a>{#if project}{' / '}<a href={projectHref(project)}>{project}</a>{/if}</p>
-    <h1>{sentence}</h1>
+    <PageTitle title="Deployments" summary={sentence} />
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if project}<p class="small"><a href="/deployments">All projects</a></p>{/if}

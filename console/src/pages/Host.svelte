@@ -92,7 +92,7 @@
       <div class="two">
         <div>
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>
-          <Section title="Agents on this machine"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
+          <Section title="Agents on this host"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
           <Section title="Host log"><HostLog {host} /></Section>
           {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History"><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
         </div>

@@ -18,12 +18,12 @@
   const replace = new URLSearchParams(router.search).get('replace') ?? '';
 </script>
 
-<svelte:head><title>Add a host · Muster</title></svelte:head>
+<svelte:head><title>Add host · Muster</title></svelte:head>
 
 <div class="page">
   <header>
     <p class="small"><a href="/hosts">Hosts</a></p>
-    <h1>Add a host</h1>
+    <h1>Add host</h1>
     {#if list.value}<p>{hostsSentence(list.value.items)}</p>{/if}
   </header>
   <div><AddHost known={list.value?.items ?? []} {replace} onmade={() => tokens.soon()} /></div>

@@ -5,6 +5,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
   import HostTable from '../components/HostTable.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
   import { hostsSentence, isFound } from '../lib/host-words';
   import { hosts } from '../lib/hosts';
@@ -34,7 +35,7 @@
 <svelte:head><title>Hosts · Muster</title></svelte:head>
 
 <div class="page">
-  <h1>{list.value ? hostsSentence(all) : 'Hosts'}</h1>
+  <PageTitle title="Hosts" summary={list.value && hostsSentence(all)} />
   <Fault what="Could not load hosts" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
   {#if all.length > 0}
@@ -46,7 +47,7 @@
           {#each SHOWN as word (word)}<option value={word}>{word === 'needs you' ? 'needs attention' : word}</option>{/each}
         </select>
       </label>
-      <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add a host</ActButton>
+      <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
       {#if session.whyNot('operator')}<a href="/hosts/add">Join tokens</a>{/if}
     </div>
     {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No matching hosts <a href="/hosts">Show all hosts</a></p>{/if}

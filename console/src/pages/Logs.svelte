@@ -6,6 +6,7 @@
   import Fault from '../components/Fault.svelte';
   import LogLines from '../components/LogLines.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import { api } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
@@ -59,7 +60,7 @@
   const away = $derived([...new Set(all.flatMap((one) => one.replicas.filter((replica) => !replica.host_online).map((replica) => replica.host)))]);
   const what = $derived(service ? `${project}/${service}` : project);
   const sentence = $derived.by(() => {
-    if (project === '') return 'Logs';
+    if (project === '') return null;
     const of = `of ${oneLine(what, 120)}`;
     if (follower.status === 'none') return list.value ? `No replicas ${of} to stream logs from.` : `Logs ${of}`;
     if (follower.paused) return `Logs ${of}, paused: ${count(follower.waiting, 'new line')}.`;
@@ -89,7 +90,7 @@
 <div class="page">
   <header>
     <p class="small"><a href="/services">Services</a>{#if project}{' / '}<a href={projectHref(project)}>{project}</a>{/if}</p>
-    <h1>{sentence}</h1>
+    <PageTitle title="Logs" summary={sentence} />
   </header>
   {#if project === ''}
     <p>Logs are shown per project or service: <a href="/services">choose one</a>.</p>

@@ -7,6 +7,7 @@
   import CopyButton from '../components/CopyButton.svelte';
   import ConnectGuide from '../components/ConnectGuide.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
@@ -29,7 +30,7 @@
   const server = $derived<Fact[]>([
     { name: 'Version', value: seen?.version ?? null },
     { name: 'Uptime', value: seen ? span(seen.uptime_seconds * 1000) : null },
-    { name: 'Agents connect to', value: seen?.opamp_endpoint ? endpoint : null, code: true },
+    { name: 'OpAMP endpoint', value: seen?.opamp_endpoint ? endpoint : null, code: true },
     { name: 'CA fingerprint', value: seen?.ca_fingerprint ? fingerprint : null, code: true },
   ]);
 </script>
@@ -45,14 +46,14 @@
     <h1>Overview</h1>
     <p class="muted" role="status">Loading overview</p>
   {:else if seen.agents.total === 0}
-    <h1>{fleetSentence(seen.agents)}</h1>
+    <PageTitle title="Overview" summary={fleetSentence(seen.agents)} />
     <div class="parts">
       <div class="column"><Arrivals /><ConnectGuide /></div>
       <div class="column">{@render hosts()}</div>
     </div>
   {:else}
     <header>
-      <h1>{fleetSentence(seen.agents)}</h1>
+      <PageTitle title="Overview" summary={fleetSentence(seen.agents)} />
       {#if seen.config}<p>{configSentence(seen.config)}</p>{/if}
     </header>
     <div class="parts">
@@ -79,7 +80,7 @@
           </Section>
         {/if}
         {@render hosts()}
-        <Section title="Rollouts in progress" aside={waiting.length > 0 ? number(waiting.length) : null}>
+        <Section title="Active rollouts" aside={waiting.length > 0 ? number(waiting.length) : null}>
           {#each waiting as assignment (assignment.id)}<RolloutLine {assignment} />
           {:else}<p class="muted small">None. <a href="/assignments">All assignments</a></p>{/each}
         </Section>
@@ -94,7 +95,7 @@
       </div>
       <div class="column">
         {#if seen.versions}<Section title="Versions"><VersionBars versions={seen.versions} /></Section>{/if}
-        <Section title="This server"><KeyValues facts={server} /></Section>
+        <Section title="Server"><KeyValues facts={server} /></Section>
       </div>
     </div>
     <AsCommand command="muster agents list" call={curl(window.location.origin, `${api.base}/overview`)} />

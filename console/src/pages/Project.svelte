@@ -5,6 +5,7 @@
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import RemoveProject from '../components/RemoveProject.svelte';
   import SecretList from '../components/SecretList.svelte';
@@ -39,7 +40,7 @@
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a></p>
-      <h1>{project ? (project.services.length > 0 ? `Project ${name}: ${servicesSentence(project.services).replace(/^All/, 'all')}` : `Project ${name} has no services.`) : `Project ${name}`}</h1>
+      <PageTitle title={name} summary={project && servicesSentence(project.services)} />
     </header>
     <PartsNav label="Project pages" parts={[{ href: projectHref(name), name: 'Project', here: true }, { href: logsHref(name), name: 'Logs' }, { href: `/deployments?project=${encodeURIComponent(name)}`, name: 'Deployments' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>

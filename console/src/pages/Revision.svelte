@@ -39,7 +39,7 @@
 <div class="page">
   <header>
     <p class="small"><a href="/configs">Configurations</a> / <a href={configHref(name)}>{name}</a></p>
-    <h1>{name} revision {number}{seen && latest === number ? ', the latest' : ''}</h1>
+    <h1>{name} revision {number}{seen && latest === number ? ' (latest)' : ''}</h1>
     {#if seen}
       <p><bdi>{visible(seen.revision.message) || 'No message.'}</bdi></p>
       <p class="muted small">Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />. Hash <code>{seen.revision.hash.slice(0, 16)}</code> <CopyButton text={seen.revision.hash} what="hash" /></p>
@@ -51,7 +51,7 @@
       <a class="button primary" href="/new-assignment?config={encodeURIComponent(name)}&revision={number}">Assign this revision</a>
       <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from this revision'}</ActButton>
     </div>
-    <Section title={against > 0 ? `Compared with revision ${against}` : 'The first revision'}>
+    <Section title={against > 0 ? `Compared with revision ${against}` : 'Initial revision'}>
       {#if seen.history.length > 1}
         <label class="small">Compare with
           <select class="field" value={String(against)} onchange={(event) => router.go(`${configHref(name, number)}?against=${event.currentTarget.value}`, true)}>

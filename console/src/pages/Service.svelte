@@ -6,6 +6,7 @@
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import ReleaseList from '../components/ReleaseList.svelte';
   import ReplicaTable from '../components/ReplicaTable.svelte';
@@ -55,7 +56,7 @@
   {:else}
     <header>
       <p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>
-      <h1>{service ? `${fullName(service)} ${stateWords(service)}.` : full}</h1>
+      <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} />
       {#if service}<p><StatusMark kind="service" word={service.state} /></p>{/if}
     </header>
     <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }]} />

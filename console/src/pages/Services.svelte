@@ -5,6 +5,7 @@
   import CodeView from '../components/CodeView.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import ServiceTable from '../components/ServiceTable.svelte';
   import { api } from '../lib/api';
@@ -37,7 +38,7 @@
 
 <div class="page">
   <header>
-    <h1>{list.value ? servicesSentence(all) : 'Services'}</h1>
+    <PageTitle title="Services" summary={list.value && servicesSentence(all)} />
     <p class="muted">A project is the set of services in one Compose file. Each service runs replicas on hosts.</p>
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>

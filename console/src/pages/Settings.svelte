@@ -3,6 +3,7 @@
   import ApiTokens from '../components/ApiTokens.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import EnrolTokens from '../components/EnrolTokens.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PasswordForm from '../components/PasswordForm.svelte';
   import RegistryList from '../components/RegistryList.svelte';
   import Section from '../components/Section.svelte';
@@ -18,7 +19,7 @@
 
 <div class="page">
   <header>
-    <h1>You are signed in as {oneLine(session.user?.name ?? '')}, role {session.user?.role}</h1>
+    <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role})" />
     <dl class="muted small">{#each ROLES as role (role)}<dt>{role}</dt><dd>{ROLE_WORDS[role]}</dd>{/each}</dl>
   </header>
   <div class="parts">
@@ -28,7 +29,7 @@
     <Section title="Enrolment tokens"><EnrolTokens /></Section>
     <Section title="API tokens"><ApiTokens /></Section>
     <Section title="Registry credentials"><RegistryList /></Section>
-    <Section title="Your password"><PasswordForm /></Section>
+    <Section title="Change password"><PasswordForm /></Section>
   </div>
   <AsCommand
     command="muster users create NAME --role operator" call={curl(window.location.origin, `${api.base}/users`)}

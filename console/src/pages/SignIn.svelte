@@ -26,7 +26,7 @@
   }
 
   function advice(cause: ApiError): string {
-    if (cause.status === 401 || cause.status === 403) return 'Incorrect user name or password.';
+    if (cause.status === 401 || cause.status === 403) return 'Incorrect username or password.';
     if (cause.status === 429) return `Too many attempts. Wait ${cause.retryAfter ?? 60} s and try again.`;
     if (cause.status === 0) return 'Server unreachable. Check that it is running.';
     return 'Sign-in failed.';
@@ -41,7 +41,7 @@
   {#if session.note}<Notice title={session.note} />{/if}
   {#if error}<Notice tone="bad" title={advice(error)} raw={error.status === 401 ? null : error.message} />{/if}
   <form onsubmit={submit}>
-    <label for="username">User name</label>
+    <label for="username">Username</label>
     <!-- svelte-ignore a11y_autofocus -->
     <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus bind:value={username} />
     <label for="password">Password</label>

@@ -3,3 +3,6 @@ import { cleanup } from '@testing-library/svelte';
 import { afterEach } from 'vitest';
 
 afterEach(cleanup);
+
+// A request that a test has not mocked fails here instead of reaching whatever listens on localhost.
+globalThis.fetch = () => Promise.reject(new TypeError('no network in component tests'));

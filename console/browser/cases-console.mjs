@@ -1,39 +1,27 @@
-// What is checked against the mock server: everything an operator does on these pages, and what agents and the network
-// do to them meanwhile. Cases wait for states, never for moments. Configurations, assignments, access and hosts have
-// files of their own.
+// Sign-in, the agent list and page, live updates, the overview and keyboard navigation.
 import assert from 'node:assert/strict';
 import { scan } from './axe.mjs';
-import { accessCases } from './cases-access.mjs';
-import { agentCases } from './cases-agents.mjs';
-import { assignmentCases } from './cases-assignments.mjs';
-import { signIn } from './chromium.mjs';
-import { configCases } from './cases-configs.mjs';
-import { crowdCases } from './cases-crowd.mjs';
-import { hostCases } from './cases-hosts.mjs';
-import { lookCases } from './cases-looks.mjs';
-import { navigationCases } from './cases-navigation.mjs';
-import { serviceCases } from './cases-services.mjs';
-import { story } from './story.mjs';
-import { control, open, rowOf, signedIn, uidOf } from './steps.mjs';
+import { signIn, signInTo } from './chromium.mjs';
+import { editResponses, open, rejected, rowOf, signedIn, summary, uidOf } from './steps.mjs';
 
 const focusedRow = (page) => page.evaluate(() => document.activeElement?.closest('tr')?.dataset.key ?? null);
 
 const using = [
   ['a wrong password is said, the right one leads to the page that was asked for', async (page, server) => {
     await page.goto(`${server.url}/agents/${uidOf(1)}`);
-    await page.getByLabel('User name').fill('admin');
+    await page.getByLabel('Username').fill('admin');
     await page.getByLabel('Password').fill('wrong');
     await page.getByRole('button', { name: 'Sign in' }).click();
-    await page.getByText('Incorrect user name or password.').waitFor();
+    await page.getByText('Incorrect username or password.').waitFor();
     await page.getByText('muster admin reset-login').waitFor();
-    await page.getByLabel('Password').fill('admin');
+    await page.getByLabel('Password').fill(server.password);
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { level: 1, name: 'otelcol-gateway' }).waitFor();
   }],
 
   ['the list says what is true and shows the table', async (page, server) => {
     await signedIn(page, server);
-    await page.getByRole('heading', { name: '10 agents: 8 connected, 1 silent, 1 disconnected. 1 unhealthy.' }).waitFor();
+    await summary(page, '10 agents: 9 connected, 1 disconnected. 1 unhealthy.');
     assert.equal(await page.locator('tbody tr').count(), 10);
     assert.match(await rowOf(page, 2).textContent(), /not configurable/);
     assert.match(await rowOf(page, 3).textContent(), /connected.*unhealthy/s);
@@ -56,15 +44,15 @@ const using = [
     await page.keyboard.press('/');
     await page.keyboard.type('otelcol');
     await page.waitForURL(/q=otelcol/);
-    await page.getByRole('heading', { name: '5 of 10 agents match.' }).waitFor();
+    await summary(page, '5 of 10 agents match.');
     await page.getByLabel('Health').selectOption('unhealthy');
-    await page.getByRole('heading', { name: '1 of 10 agents matches.' }).waitFor();
+    await summary(page, '1 of 10 agents matches.');
     await page.reload();
-    await page.getByRole('heading', { name: '1 of 10 agents matches.' }).waitFor();
+    await summary(page, '1 of 10 agents matches.');
     assert.equal(await page.getByLabel('Search').inputValue(), 'otelcol');
     await page.goto(`${server.url}/agents?selector=service.name%3Dotelcol-vm&replaced=true`);
-    await page.getByRole('heading', { name: '2 of 10 agents match.' }).waitFor();
-    assert.equal(await page.getByLabel('show replaced').isChecked(), true);
+    await summary(page, '2 of 10 agents match.');
+    assert.equal(await page.getByLabel('Show replaced').isChecked(), true);
     await page.goto(`${server.url}/agents`);
     await page.getByRole('button', { name: 'Last seen' }).click();
     await page.waitForURL(/sort=last_seen/);
@@ -78,14 +66,13 @@ const using = [
   ['a selector that cannot be read is marked at its place', async (page, server) => {
     await signedIn(page, server);
     await page.getByRole('combobox', { name: 'Selector' }).fill('host.name=a, =b');
-    await page.getByRole('combobox', { name: 'Selector' }).press('Enter');
-    await page.getByText("column 14: expected a key, found '='").waitFor();
+    await rejected(page, 400, () => page.getByRole('combobox', { name: 'Selector' }).press('Enter'));
     // Nothing of an older list stands there as if it were the answer.
-    await page.getByRole('heading', { name: 'Invalid selector' }).waitFor();
+    await summary(page, 'Invalid selector');
     assert.equal(await page.locator('[data-row]').count(), 0);
     assert.equal(await page.getByRole('combobox', { name: 'Selector' }).getAttribute('aria-invalid'), 'true');
     await page.getByRole('combobox', { name: 'Selector' }).press('Escape');
-    await page.getByRole('heading', { name: /^10 agents/ }).waitFor();
+    await summary(page, /^10 agents/);
   }, { refusals: [400] }],
 
   ['a selector that is half written does not call back who goes elsewhere', async (page, server) => {
@@ -104,7 +91,7 @@ const using = [
     await signedIn(page, server);
     assert.equal(await rowOf(page, 11).count(), 0);
     assert.match(await rowOf(page, 10).textContent(), /replacement/);
-    await page.getByLabel('show replaced').check();
+    await page.getByLabel('Show replaced').check();
     await rowOf(page, 11).waitFor();
     await rowOf(page, 11).getByRole('link').click();
     await page.getByRole('link', { name: 'View its replacement' }).click();
@@ -120,22 +107,25 @@ const using = [
     await page.getByText('60 rows of 160, page 2').waitFor();
     await page.getByRole('link', { name: 'First page' }).click();
     await page.getByText('100 rows of 160').waitFor();
-  }, { extra: 150 }],
+  }, { workers: 150 }],
 ];
 
 const live = [
   ['a row turns silent in place and the sentence follows', async (page, server) => {
     await signedIn(page, server);
     await rowOf(page, 1).evaluate((row) => (row.marked = true));
-    await control(server, 'set', { uid: uidOf(1), state: 'silent' });
+    // The server waits at least 90 s before it calls an agent silent.
+    await editResponses(page, /\/api\/v1\/agents(\?|$)/, ({ items }) => (items.find((agent) => agent.instance_uid === uidOf(1)).state = 'silent'));
+    await editResponses(page, '**/api/v1/overview', ({ agents }) => Object.assign(agents, { connected: 8, silent: 1 }));
+    server.agent(1).update({ version: '0.150.0' });
     await rowOf(page, 1).getByText('silent', { exact: true }).waitFor();
     assert.equal(await rowOf(page, 1).evaluate((row) => row.marked), true);
-    await page.getByRole('heading', { name: /7 connected, 2 silent/ }).waitFor();
+    await summary(page, /8 connected, 1 silent/);
   }],
 
   ['a new agent is announced, not pushed in', async (page, server) => {
     await signedIn(page, server);
-    await control(server, 'add', { n: 50, name: 'aaa-first' });
+    await server.addAgent({ n: 50, name: 'aaa-first' });
     const announced = page.getByRole('button', { name: '1 new: show it' });
     await announced.waitFor();
     assert.equal(await rowOf(page, 50).count(), 0);
@@ -146,51 +136,51 @@ const live = [
 
   ['an agent that is forgotten elsewhere stays in its place, marked', async (page, server) => {
     await signedIn(page, server);
-    await control(server, 'remove', { uid: uidOf(7) });
+    await server.api('DELETE', `/agents/${uidOf(7)}`);
     await rowOf(page, 7).getByText('forgotten').waitFor();
   }, { refusals: [404] }],
 
   ['a lost stream is shown, heals, and what was missed is read', async (page, server) => {
     await signedIn(page, server);
-    await control(server, 'streams', { refuse: true });
+    await page.route('**/api/v1/events', (route) => route.fulfill({ status: 503 }));
+    server.proxy.cut('/events');
     await page.getByText(/not live.*reconnecting/).waitFor();
-    await control(server, 'set', { uid: uidOf(1), state: 'disconnected' });
-    await control(server, 'streams', { refuse: false });
+    await server.disconnectAgent(1);
+    await page.unroute('**/api/v1/events');
     await page.getByText('live', { exact: true }).waitFor();
     await rowOf(page, 1).getByText('disconnected').waitFor();
   }, { refusals: [503, 'net::ERR_INCOMPLETE_CHUNKED_ENCODING'] }],
 
   ['an empty fleet teaches, and the first agent turns up by itself', async (page, server) => {
-    await control(server, 'clear');
     await signIn(page, server);
-    await page.getByRole('heading', { name: 'No agents yet' }).waitFor();
+    await summary(page, 'No agents yet');
     await page.getByText('Waiting for an agent.').waitFor();
-    await page.getByText('endpoint: wss://muster.example.net:4320/v1/opamp').waitFor();
+    await page.getByText(`endpoint: ${server.server.opamp.replace('http', 'ws')}`).waitFor();
     await scan(page, 'the empty list');
     await page.getByText('live', { exact: true }).waitFor();
     await page.getByRole('link', { name: 'Agents', exact: true }).click();
     await page.getByText('Waiting for an agent.').waitFor();
-    await control(server, 'add', { n: 1, name: 'first' });
+    await server.addAgent({ n: 1, name: 'first' });
     await rowOf(page, 1).getByText('connected').waitFor();
-    await page.getByRole('heading', { name: '1 agent: 1 connected.' }).waitFor();
-  }],
+    await summary(page, '1 agent: 1 connected.');
+  }, { empty: true }],
 
   ['a session that ends elsewhere leads back to signing in', async (page, server) => {
     await signedIn(page, server);
-    await control(server, 'expire');
-    await control(server, 'set', { uid: uidOf(1), state: 'silent' });
+    await server.api('DELETE', '/session');
+    server.agent(1).update({ healthy: false });
     await page.getByText('Your session has ended.').waitFor();
-    await page.getByLabel('User name').fill('admin');
-    await page.getByLabel('Password').fill('admin');
+    await page.getByLabel('Username').fill('admin');
+    await page.getByLabel('Password').fill(server.password);
     await page.keyboard.press('Enter');
-    await rowOf(page, 1).getByText('silent', { exact: true }).waitFor();
+    await rowOf(page, 1).getByText('unhealthy', { exact: true }).waitFor();
   }],
 ];
 
 const overview = [
   ['the overview says what is true of configurations and leads to the agents that it counts', async (page, server) => {
     await signIn(page, server);
-    await page.getByRole('heading', { name: '10 agents: 8 connected, 1 silent, 1 disconnected. 1 unhealthy.' }).waitFor();
+    await summary(page, '10 agents: 9 connected, 1 disconnected. 1 unhealthy.');
     await page.getByText('2 of 5 agents with an assigned configuration in sync; 1 failed, 1 drifted, 1 applying.').waitFor();
     await page.getByText('Agent exited unexpectedly with exit code 1').waitFor();
     await page.getByText('None. All assignments').waitFor();
@@ -201,18 +191,17 @@ const overview = [
 
 const connecting = [
   ['the guide makes a token, keeps it while tabs change, and shows who arrives', async (page, server) => {
-    await signedIn(page, server);
-    await page.goto(`${server.url}/connect`);
+    await signInTo(page, server, '/connect');
     await page.getByText('live', { exact: true }).waitFor();
     await page.getByRole('button', { name: 'Create token' }).click();
-    const line = page.getByText(/^export OPAMP_TOKEN=mock_/);
+    const line = page.getByText(/^export OPAMP_TOKEN=mst_/);
     await line.waitFor();
     const text = await line.textContent();
     await page.getByRole('tab', { name: 'Demo' }).click();
     await page.getByText('muster dev', { exact: true }).waitFor();
     await page.getByRole('tab', { name: 'Collector with extension' }).click();
     assert.equal(await line.textContent(), text);
-    await control(server, 'add', { n: 60, name: 'newcomer', fields: { connected_since: new Date().toISOString() } });
+    await server.addAgent({ n: 60, name: 'newcomer' });
     await page.getByRole('link', { name: 'newcomer' }).waitFor();
     await scan(page, 'connect with a token and an arrival');
   }],
@@ -228,14 +217,15 @@ const agentPage = [
     await page.getByText('process.pid').waitFor();
     await page.getByText('CLI and API').click();
     await page.getByText(`muster agents show ${uidOf(3)}`).waitFor();
-    await control(server, 'set', { uid: uidOf(3), state: 'disconnected', healthy: true });
+    server.agent(3).update({ healthy: true });
+    await page.getByText(/it is healthy/).waitFor();
+    await server.disconnectAgent(3);
     await page.getByText(/^Disconnected; it was last healthy/).waitFor();
   }],
 
   ["the Collector's extension says why it cannot be configured and how it could be", async (page, server) => {
-    await signedIn(page, server);
-    await page.goto(`${server.url}/agents/${uidOf(2)}`);
-    await page.getByText("this agent is the Collector's opamp extension: it can be seen, not configured; run it under the supervisor to configure it").waitFor();
+    await signInTo(page, server, `/agents/${uidOf(2)}`);
+    await page.getByText((await server.api('GET', `/agents/${uidOf(2)}`)).config.reason).waitFor();
     await page.getByText('How to run it under the supervisor').click();
     await page.getByText('opampsupervisor --config supervisor.yaml').waitFor();
     await page.getByText('Remote configuration is not supported; see above.').waitFor();
@@ -244,25 +234,23 @@ const agentPage = [
   }],
 
   ['forgetting is off while an agent is here, and asks for the name when it is gone', async (page, server) => {
-    await signedIn(page, server);
-    await page.goto(`${server.url}/agents/${uidOf(1)}`);
-    assert.equal(await page.getByRole('button', { name: 'Forget this agent' }).isDisabled(), true);
+    await signInTo(page, server, `/agents/${uidOf(1)}`);
+    assert.equal(await page.getByRole('button', { name: 'Forget agent' }).isDisabled(), true);
     await page.goto(`${server.url}/agents/${uidOf(7)}`);
-    await page.getByRole('button', { name: 'Forget this agent' }).click();
+    await page.getByRole('button', { name: 'Forget agent' }).click();
     await scan(page, 'the dialog');
     await page.getByLabel('Agent name').fill('report-python');
     await page.getByRole('button', { name: 'Forget report-python' }).click();
-    await page.getByRole('heading', { name: /^9 agents/ }).waitFor();
+    await summary(page, /^9 agents/);
     assert.equal(await rowOf(page, 7).count(), 0);
   }],
 
   ['an unknown agent and an unknown page say so', async (page, server) => {
-    await signedIn(page, server);
-    await page.goto(`${server.url}/agents/nobody`);
+    await signInTo(page, server, '/agents/nobody');
     await page.getByRole('heading', { name: 'Agent not found' }).waitFor();
     await page.goto(`${server.url}/somewhere`);
     await page.getByRole('heading', { name: 'Page not found' }).waitFor();
-  }, { refusals: [404] }],
+  }, { refusals: [400] }],
 ];
 
 const keyboard = [
@@ -315,43 +303,4 @@ const keyboard = [
   }],
 ];
 
-const scans = ['light', 'dark'].flatMap((theme) =>
-  [1440, 360].map((width) => [`axe finds nothing in ${theme} at ${width} px, and no page is wider than the window`, async (page, server) => {
-    const look = async (where) => {
-      await scan(page, `${where}, ${theme}, ${width} px`);
-      const over = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
-      assert.equal(over, 0, `${where} is ${over} px wider than the window`);
-    };
-    await page.goto(server.url);
-    await page.getByLabel('User name').waitFor();
-    await look('sign in');
-    await signIn(page, server);
-    await page.getByRole('heading', { name: 'Versions' }).waitFor();
-    await look('overview');
-    if (width < 1024) await page.getByRole('button', { name: 'Menu' }).click();
-    await page.getByRole('link', { name: 'Agents', exact: true }).click();
-    await page.locator('[data-row]').first().waitFor();
-    await page.keyboard.press('ArrowDown');
-    await page.getByText('CLI and API').click();
-    await look('agents');
-    for (const n of [1, 2, 3, 4, 5, 6, 7, 8, 9, 11]) {
-      await page.goto(`${server.url}/agents/${uidOf(n)}`);
-      await page.getByRole('heading', { name: 'Identity' }).waitFor();
-      await look(`agent ${n}`);
-    }
-    await page.goto(`${server.url}/connect`);
-    for (const tab of await page.getByRole('tab').all()) {
-      await tab.click();
-      await look(`connect: ${await tab.textContent()}`);
-    }
-    await page.goto(`${server.url}/agents?selector=%3D`);
-    await page.getByRole('alert').waitFor();
-    await look('a bad selector');
-  }, { theme, width, refusals: [400] }]));
-
-/** Every case meets the 401 that says "nobody is signed in yet". */
-const REFUSALS = [401];
-
-export const mockCases = [['an agent is given a configuration, then a broken one, and is rolled back', story], ...configCases, ...serviceCases, ...assignmentCases, ...agentCases, ...accessCases, ...hostCases, ...using, ...live, ...overview, ...connecting, ...agentPage, ...keyboard, ...navigationCases, ...scans, ...lookCases, ...crowdCases].map(([name, body, options = {}]) => [
-  name, body, { ...options, refusals: [...REFUSALS, ...(options.refusals ?? [])] },
-]);
+export const consoleCases = [...using, ...live, ...overview, ...connecting, ...agentPage, ...keyboard];

@@ -1,0 +1,53 @@
+// A reverse proxy between the browser and the server. It serves dist/ with the server's security headers, so a console
+// change needs no Rust build, keeps its address across server restarts, and can break open streams.
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import http from 'node:http';
+import https from 'node:https';
+import { extname } from 'node:path';
+import { pipeline } from 'node:stream';
+
+const TYPES = { '.html': 'text/html; charset=utf-8', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
+
+/** `upstream` returns the server's current `url`, and its `ca` if it uses TLS, or null while it is down. */
+export async function startProxy(upstream) {
+  function send(path, options) {
+    const { url, ca } = upstream();
+    return (ca ? https : http).request(url + path, { ...options, ca, agent: false });
+  }
+  const [index] = await once(send('/', { method: 'HEAD' }).end(), 'response');
+  const security = Object.fromEntries(Object.entries(index.resume().headers).filter(([name]) => /-policy$|^x-.*-options$/.test(name)));
+  const open = new Set();
+
+  function forward(request, response) {
+    if (!upstream()) return response.writeHead(502).end();
+    const outgoing = send(request.url, { method: request.method, headers: request.headers });
+    outgoing.on('response', (incoming) => {
+      response.writeHead(incoming.statusCode, incoming.headers).flushHeaders();
+      pipeline(incoming, response, () => {});
+    });
+    outgoing.on('error', () => (response.headersSent ? response.destroy() : response.writeHead(502).end()));
+    open.add(response);
+    response.on('close', () => {
+      open.delete(response);
+      outgoing.destroy();
+    });
+    request.pipe(outgoing);
+  }
+
+  async function serve(request, response) {
+    const { pathname } = new URL(request.url, 'http://localhost');
+    const file = extname(pathname) in TYPES ? pathname : '/index.html';
+    const body = await readFile(new URL(`../dist${file}`, import.meta.url)).catch(() => null);
+    response.writeHead(body ? 200 : 404, { ...security, 'content-type': TYPES[extname(file)] }).end(body ?? 'Not found; run `npm run build`.');
+  }
+
+  const server = http.createServer({ keepAliveTimeout: 0 }, (request, response) => (request.url.startsWith('/api/') ? forward : serve)(request, response));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return {
+    url: `http://127.0.0.1:${server.address().port}`,
+    /** Aborts the open responses whose URL contains `part`. */
+    cut: (part) => open.forEach((response) => response.req.url.includes(part) && response.destroy()),
+    close: () => server.close().closeAllConnections(),
+  };
+}
