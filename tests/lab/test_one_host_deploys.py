@@ -10,7 +10,7 @@ from grounds import OneHost, on_each_engine
 from plane import AGENT, join
 from slow_registry import SlowRegistry
 from test_one_host import NEEDS
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 PORT = projects.ADMIN_PORT
 # The least time that a new container has to get well, so that a test of one that never does is short.
@@ -76,6 +76,7 @@ def test_state_10_a_missing_image_is_refused_and_the_old_release_serves(world, e
 
 
 @on_each_engine
+@full_only
 def test_state_10_a_missing_image_stops_nothing_of_a_service_with_a_volume_either(world, engine):
     ground = OneHost(world, engine)
     ground.plane.deployed("page", projects.kept(project="page"))
@@ -106,7 +107,7 @@ def test_a_service_with_a_volume_has_its_next_container_made_before_the_old_one_
 @on_each_engine
 def test_r68_a_release_that_never_gets_healthy_is_taken_back(world, engine):
     ground, poller = serving(world, engine)
-    refused(ground, poller, projects.page("sick", extra=SOON), "unhealthy", "not healthy", "not ready")
+    refused(ground, poller, projects.page("sick", extra=SOON), "unhealthy", "not become healthy", "not ready")
 
 
 def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
@@ -121,6 +122,7 @@ def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):
     refused(ground, poller, projects.page("v2", port=8090, extra=SOON), "8090")
 
 
+@full_only
 def test_state_10_a_port_that_is_taken_is_refused_also_when_no_container_changes(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -149,7 +151,7 @@ def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it
     code, said = ground.plane.deploy("page", projects.page("absent", port=f"127.0.0.1:{PORT}", extra=SOON))
     check(code != 0, f"the deploy ended with {code}: {said}")
     code, said = ground.plane.deploy("page", projects.page(port=f"192.0.2.77:{PORT}"))
-    check(code != 0 and f"port 192.0.2.77:{PORT}/tcp on {ground.host.name}: the host does not have this address" in said, f"the deploy ended with {code}: {said}")
+    check(code != 0 and f"port 192.0.2.77:{PORT}/tcp on {ground.host.name}: the address is not assigned to this host" in said, f"the deploy ended with {code}: {said}")
     equal((ground.page(PORT), here("127.0.0.1")), ("v1", "v1"), "the page from without and within")
     ground.plane.deployed("page", projects.page("v2", port=f"{ground.host.ip}:{PORT}"))
     wait_for("the page on one address", lambda: (ground.page(PORT), here("127.0.0.1")) == ("v2", ""), 20)
@@ -163,6 +165,7 @@ def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it
     ground.foreign.untouched()
 
 
+@full_only
 def test_a_registry_that_sends_next_to_nothing_holds_up_no_other_project(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -184,6 +187,7 @@ def test_a_registry_that_sends_next_to_nothing_holds_up_no_other_project(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_a_removed_project_leaves_its_addresses_to_the_next(world):
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page())
@@ -227,7 +231,7 @@ def test_networks_of_others_are_kept_off_whenever_they_were_made(world, engine):
     deploy.process.wait(90)
     equal(deploy.process.returncode, 0, f"how the deployment ended: {deploy.lines}")
     equal(block("three"), ["10.208.6.0/24"], "the block of the third project")
-    told = [line for line in ground.plane.child.lines if "gets other addresses" in line]
+    told = [line for line in ground.plane.child.lines if "assigning a new subnet" in line]
     check(any("10.208.5.0/24 overlaps with 10.208.5.0/24 of the engine's network meanwhile" in line for line in told), f"it is told what overlaps: {told}")
     for port in (8091, 8092, 8093):
         wait_for(f"the page on {port}", lambda: ground.page(port) == "v1", 20)
@@ -240,6 +244,7 @@ def test_a_compose_file_that_makes_no_sense_changes_nothing_and_names_its_line(w
     refused(ground, poller, projects.page("v2", extra="    netwroks: [front]\n"), "netwroks")
 
 
+@full_only
 def test_h58_five_deploys_of_three_replicas_leave_three_containers(world):
     ground = OneHost(world)
     for version in ("v1", "v2", "v1", "v2", "v1"):
@@ -273,6 +278,7 @@ secrets:
     ground.foreign.untouched()
 
 
+@full_only
 def test_nobody_is_led_to_a_replica_that_leaves_also_when_its_host_was_away(world):
     """Who is told to stop serves no page any more for as long as its grace lasts."""
     ground = OneHost(world)
@@ -304,6 +310,7 @@ services:
 
 
 @on_each_engine
+@full_only
 def test_r33_what_is_given_up_while_it_is_made_goes_and_hinders_nothing_that_goes_later(world, engine):
     """Containers that are being made when another release is deployed are known to nobody but their host."""
     ground = OneHost(world, engine)

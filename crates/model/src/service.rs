@@ -1,5 +1,5 @@
 //! What a service is to run, as a release stores it: the container, how many of it, where, how it is updated and which
-//! ports it has. The document is our own: Compose files are read into it by [`crate::compose`], and nothing in it is
+//! ports it has. The document is our own: Compose files are read into it by [`compose`], and nothing in it is
 //! Compose's. What would only be a default is not written, so that a field that is added later changes no hash.
 //!
 //! Reading order: here, [`image`], [`mount`], [`net`], [`health`], [`limits`], [`rollout`], [`project`].
@@ -149,10 +149,10 @@ pub struct ContainerSpec {
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSpec {
     /// It is no document of this kind.
-    #[error("is no document of a service")]
+    #[error("is not a valid service spec")]
     Json(#[from] serde_json::Error),
     /// A newer program wrote it.
-    #[error("has format {0}; this program reads up to {FORMAT}")]
+    #[error("has format {0}; this version reads up to {FORMAT}")]
     Newer(u32),
 }
 

@@ -1,0 +1,148 @@
+//! What is not supported is named with its place, and what is not known at all too.
+
+use super::*;
+
+#[test]
+fn every_refused_key_of_a_service_says_why() {
+    for (key, said) in keys::SERVICE {
+        let lines = format!("{key}: something");
+        match said {
+            keys::Said::Refused(reason) => assert_eq!(errors(&lines), [*reason], "{key}"),
+            keys::Said::Harmless(reason) => assert_eq!(warnings(&lines), [*reason], "{key}"),
+            keys::Said::Fine => assert_eq!(warnings(&lines), Vec::<String>::new(), "{key}"),
+        }
+        // Off is off, supported or not.
+        for off in ["", "false", "[]", "{}"] {
+            assert_eq!(errors(&format!("{key}: {off}")), Vec::<String>::new(), "{key}: {off}");
+        }
+    }
+}
+
+#[test]
+fn refusals_have_file_line_column_and_path_and_cause_no_further_errors() {
+    let text = "services:
+  web:
+    build: .
+  db:
+    image: postgres:17
+    depends_on: [web]
+    restrat: always
+    networks: {front: {ipv4_address: 10.0.0.5}}
+networks:
+  front:
+    ipam: {config: [{subnet: 10.0.0/24}]}
+extra: 1
+";
+    let expected = [
+        "compose.yaml:3:5: error: services.web.build: building images is not supported; build the image elsewhere, push it \
+         to a registry, and name it under image:",
+        "compose.yaml:7:5: error: services.db.restrat: unknown key \"restrat\"; did you mean restart?",
+        "compose.yaml:11:21: error: networks.front.ipam.config[0]: invalid subnet \"10.0.0/24\"; write one like \
+         172.20.0.0/24, from /8 to /30",
+        "compose.yaml:12:1: error: extra: unknown key \"extra\"",
+    ];
+    assert_eq!(refused(&[text]).lines().collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn harmless_keys_are_warnings() {
+    let text = web("tty: true
+container_name: shop-web
+deploy:
+  update_config: {parallelism: 2, delay: 10s}
+  labels: {a: b}
+networks: {back: {priority: 10}}");
+    let said = lines(&project(&[&text]).warnings);
+    let expected = [
+        "compose.yaml:7:23: warning: services.web.deploy.update_config.parallelism: replicas are updated one at a time",
+        "compose.yaml:7:39: warning: services.web.deploy.update_config.delay: each replica is updated as \
+         soon as the previous one is ready",
+        "compose.yaml:8:7: warning: services.web.deploy.labels: service labels are not stored; use the \
+         service's labels: for container labels",
+        "compose.yaml:9:23: warning: services.web.networks.back.priority: all networks are attached at once",
+    ];
+    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    assert!(errors("container_name: x\nscale: 2")[0].contains("cannot share a container name"));
+}
+
+#[test]
+fn values_of_the_wrong_kind_are_named() {
+    for (lines, reason) in [
+        ("image: [a]", "duplicate key \"image\""),
+        ("ports: 80:80", "must be a list, not a single value"),
+        ("environment: a", "must be a map of keys and values, not a single value"),
+        ("environment: [[a]]", "must be a string, not a list"),
+        ("deploy: [a]", "must be a map of keys and values, not a list"),
+        ("read_only: maybe", "must be true or false, not \"maybe\""),
+        ("scale: -1", "must be a whole number from 0 to 1000, not \"-1\""),
+        ("user: 'a b'", "is not a valid user"),
+        ("user: 'a:b:c'", "is not a valid user"),
+        ("stop_signal: SIG", "is not a valid signal"),
+        ("pull_policy: often", "use always, missing or never"),
+        ("dns: example.org", "write an IP address"),
+        ("pid: mine", "use one of: host"),
+        ("devices: [sda]", "invalid device"),
+        ("oom_score_adj: 2000", "from -1000 to 1000"),
+        ("extra_hosts: [a]", "has no address"),
+        ("extra_hosts: ['a=b']", "is not an IP address"),
+        ("cap_add: [FLY]", "is not a Linux capability"),
+        ("security_opt: ['secomp:unconfined']", "invalid security option"),
+        ("sysctls: {vm.swappiness: 1}", "host-wide setting"),
+        ("ulimits: {nofiles: 1}", "is not a ulimit name such as nofile"),
+        ("ulimits: {nofile: {soft: 2, hard: 1}}", "exceeds the hard limit"),
+        ("ulimits: {nofile: {soft: 2}}", "needs both soft and hard"),
+        ("logging: {options: {max-size: big}}", "is not a valid size"),
+        ("labels: {muster.host: a}", "are reserved"),
+        ("environment: ['=a']", "invalid variable name"),
+        (
+            "volumes: [{type: volume, source: data, target: /a, volume: {subpath: a/../..}}]",
+            "inside the volume",
+        ),
+        ("depends_on: {web: {condition: running}}", "invalid condition"),
+        ("volumes: [{type: cluster, source: a, target: /a}]", "use volume, tmpfs or bind"),
+        ("volumes: [{source: a, target: /a}]", "missing type"),
+        ("secrets: [{source: key, mode: '99'}]", "is not a valid mode"),
+        ("cpus: lots", "is not a valid CPU count"),
+        ("mem_limit: lots", "is not a valid size"),
+        ("stop_grace_period: soon", "is not a valid duration"),
+    ] {
+        let said = errors(lines);
+        assert!(said.iter().any(|text| text.contains(reason)), "{lines}: {said:?}");
+    }
+}
+
+#[test]
+fn images_must_be_there_and_be_names() {
+    assert_eq!(
+        refused(&["services:\n  a: {}\n  b: {image: }\n  c: {image: A}\n  d: {image: ''}\n"])
+            .lines()
+            .collect::<Vec<_>>(),
+        [
+            "compose.yaml:2:3: error: services.a: has no image",
+            "compose.yaml:3:3: error: services.b: has no image",
+            "compose.yaml:4:7: error: services.c.image: invalid repository \"A\"; each path component \
+             must be lowercase letters and digits, separated by one dot, one or two underscores, or \
+             hyphens",
+            "compose.yaml:5:7: error: services.d.image: an image must not be empty",
+        ]
+    );
+}
+
+#[test]
+fn names_are_those_that_compose_allows() {
+    let text =
+        "services:\n  initContainer: {image: a}\n  _a.b-: {image: a}\nvolumes: {Data: }\nnetworks: {a.b: }\n";
+    assert_eq!(project(&[text]).services.len(), 2);
+    let said =
+        refused(&["services:\n  a b: {image: a}\n  ..: {image: a}\nvolumes: {a/b: }\nnetworks: {é: }\n"]);
+    assert_eq!(said.matches("invalid name").count(), 4, "{said}");
+    let files = [SourceFile { name: "c", text: "services:\n  a: {image: a}\n" }];
+    let (env, none) = (map(&[]), map(&[]));
+    let input = Input { files: &files, env: &env, profiles: &[], project: None, env_files: &none };
+    let said = |input: &Input<'_>| lines(&parse(input).unwrap_err());
+    assert_eq!(said(&input), "error: the project has no name; write name: at the top of the file\n");
+    assert!(said(&Input { project: Some("My Shop"), ..input }).contains("invalid project name \"My Shop\""));
+    assert_eq!(project_name("My Shop!"), Some("myshop".to_owned()));
+    assert_eq!(project_name("_-shop-"), Some("shop".to_owned()));
+    assert_eq!(project_name("!!"), None);
+}
