@@ -90,7 +90,9 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 Some(text) => problems.error(&value, format!("{} is not a valid label key", shown(&text))),
                 None => {}
             },
-            _ => unsupported(&value, &key, &[], &["host", "selector", "spread", "keep_replacement"], problems),
+            _ => {
+                unsupported(&value, &key, &[], &["host", "selector", "spread", "keep_replacement"], problems)
+            }
         }
     }
 }

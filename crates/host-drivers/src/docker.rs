@@ -2,7 +2,6 @@
 //! call has a time limit, and every error keeps the engine's own words.
 
 mod apply;
-mod civil;
 mod connect;
 mod create;
 pub mod events;
@@ -15,6 +14,7 @@ mod observe;
 mod pull;
 mod spec;
 mod status;
+mod timestamp;
 mod trouble;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,8 @@ use host_proto::id::ReplicaId;
 use host_proto::message::{AgentMetrics, DiskMetrics, HostMetrics, ReplicaMetrics};
 use nix::sys::statvfs::statvfs;
 use nix::unistd::{SysconfVar, sysconf};
+use procfs_core::process::{Stat, Status};
+use procfs_core::{FromRead, LoadAverage, Meminfo};
 use reconcile::images::Fullness;
 use reconcile::{Actual, ContainerState};
 
@@ -20,16 +22,14 @@ use crate::facts::mount_of;
 /// Counters of the machine. `places` are directories whose file systems matter.
 pub fn host(places: &[&Path]) -> HostMetrics {
     let (busy, total) = cpu(&text("/proc/stat"), tick_us());
-    let memory = text("/proc/meminfo");
-    let bytes = |name| kilobytes(&memory, name);
-    let load = text("/proc/loadavg");
+    let memory = Meminfo::from_file("/proc/meminfo").ok();
     HostMetrics {
         cpu_busy_us: busy,
         cpu_total_us: total,
-        load1: load.split(' ').next().and_then(|word| word.parse().ok()).unwrap_or_default(),
-        mem_total_bytes: bytes("MemTotal"),
-        mem_available_bytes: bytes("MemAvailable"),
-        swap_used_bytes: bytes("SwapTotal").saturating_sub(bytes("SwapFree")),
+        load1: LoadAverage::from_file("/proc/loadavg").map_or(0.0, |load| load.one.into()),
+        mem_total_bytes: memory.as_ref().map_or(0, |it| it.mem_total),
+        mem_available_bytes: memory.as_ref().and_then(|it| it.mem_available).unwrap_or(0),
+        swap_used_bytes: memory.map_or(0, |it| it.swap_total.saturating_sub(it.swap_free)),
         disk: disks(places),
         net: net::interfaces(&text("/proc/net/dev")),
     }
@@ -37,19 +37,15 @@ pub fn host(places: &[&Path]) -> HostMetrics {
 
 /// Memory of the machine in bytes.
 pub(crate) fn memory_total() -> u64 {
-    kilobytes(&text("/proc/meminfo"), "MemTotal")
+    Meminfo::from_file("/proc/meminfo").map_or(0, |it| it.mem_total)
 }
 
 /// Memory and processor time of this process and of its ended children; the rest is the caller's to count.
 pub fn agent() -> AgentMetrics {
-    let status = text("/proc/self/status");
-    let stat = text("/proc/self/stat");
-    // The name in the second field may hold anything; what follows its bracket is numbers: utime, stime, cutime, cstime
-    // are the 14th to 17th field.
-    let fields = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    let ticks: u64 = fields.split(' ').skip(11).take(4).filter_map(|word| word.parse::<u64>().ok()).sum();
+    let ticks = Stat::from_file("/proc/self/stat")
+        .map_or(0, |it| (it.utime + it.stime).saturating_add_signed(it.cutime + it.cstime));
     AgentMetrics {
-        rss_bytes: kilobytes(&status, "VmRSS"),
+        rss_bytes: Status::from_file("/proc/self/status").ok().and_then(|it| it.vmrss).unwrap_or(0) * 1024,
         cpu_us: ticks * tick_us(),
         ..AgentMetrics::default()
     }
@@ -135,24 +131,15 @@ fn cpu(stat: &str, tick_us: u64) -> (u64, u64) {
     ((total - idle) * tick_us, total * tick_us)
 }
 
-/// The value of a line as `MemTotal:   123 kB`, in bytes.
-fn kilobytes(text: &str, name: &str) -> u64 {
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let number = line.and_then(|rest| rest.split_ascii_whitespace().next()?.parse::<u64>().ok());
-    number.unwrap_or_default() * 1024
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn processor_and_memory_are_read_from_the_kernels_words() {
+    fn cpu_time_excludes_idle_and_guest_time() {
         let stat = "cpu  10 1 5 100 4 0 2 0 7 0\ncpu0 1 1 1 1\n";
         assert_eq!(cpu(stat, 10_000), (180_000, 1_220_000));
         assert_eq!(cpu("", 10_000), (0, 0));
-        let memory = "MemTotal:       16 kB\nMemAvailable:    8 kB\n";
-        assert_eq!((kilobytes(memory, "MemTotal"), kilobytes(memory, "SwapTotal")), (16_384, 0));
     }
 
     #[test]

@@ -471,8 +471,8 @@ fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_pla
     check(
         &world,
         "deferred:
-           ! volume muster-data-2: this host has muster-data-1, made for a volume of this name and not known to the control \
-         plane: it may have the data. Copy what is needed, remove it with docker volume rm, and deploy again",
+           ! volume muster-data-2: this host has muster-data-1, an earlier volume of this name that is unknown to the control \
+         plane and may hold the data. Copy what you need, remove it with docker volume rm, and deploy again",
     );
     // Two that the control plane knows are its own business, as when one of them is on its way out.
     world.desired.volumes.push(volume(1));

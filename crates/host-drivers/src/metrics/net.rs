@@ -1,6 +1,9 @@
 //! Interfaces, as `/proc/net/dev` lists them.
 
 use host_proto::message::NetMetrics;
+use procfs_core::FromBufRead;
+use procfs_core::net::InterfaceDeviceStatus;
+use std::collections::BTreeMap;
 
 /// Interfaces of containers: each is counted with its replica already.
 const OF_CONTAINERS: [&str; 2] = ["veth", "lo"];
@@ -16,16 +19,13 @@ pub(super) fn totals(text: &str) -> (u64, u64) {
     outer.fold((0, 0), |(rx, tx), one| (rx + one.rx_bytes, tx + one.tx_bytes))
 }
 
-fn lines(text: &str) -> impl Iterator<Item = NetMetrics> + '_ {
-    text.lines().filter_map(|line| {
-        let (name, rest) = line.split_once(':')?;
-        let numbers: Vec<u64> = rest.split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect();
-        Some(NetMetrics {
-            iface: name.trim().to_owned(),
-            rx_bytes: *numbers.first()?,
-            rx_drops: *numbers.get(3)?,
-            tx_bytes: *numbers.get(8)?,
-        })
+fn lines(text: &str) -> impl Iterator<Item = NetMetrics> {
+    let devices = InterfaceDeviceStatus::from_buf_read(text.as_bytes()).into_iter().flat_map(|it| it.0);
+    BTreeMap::from_iter(devices).into_iter().map(|(iface, it)| NetMetrics {
+        iface,
+        rx_bytes: it.recv_bytes,
+        rx_drops: it.recv_drop,
+        tx_bytes: it.sent_bytes,
     })
 }
 

@@ -4,16 +4,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use axum::http::HeaderMap;
+use ipnet::IpNet;
 
 /// The networks of the proxies in front of this server.
 #[derive(Debug, Clone, Default)]
-pub struct TrustedProxies(Vec<Network>);
-
-#[derive(Debug, Clone, Copy)]
-struct Network {
-    address: IpAddr,
-    prefix: u8,
-}
+pub struct TrustedProxies(Vec<IpNet>);
 
 /// The far end of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,14 +23,14 @@ impl TrustedProxies {
     /// Reads addresses and networks such as `10.0.0.0/8`. The error names what cannot be read.
     pub fn parse(texts: &[String]) -> Result<Self, String> {
         let networks = texts.iter().map(|text| {
-            Network::parse(text)
+            parse_network(text.trim())
                 .ok_or_else(|| format!("invalid IP address or CIDR {text:?}; use one like 10.0.0.0/8"))
         });
         networks.collect::<Result<_, _>>().map(Self)
     }
 
     fn trusts(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|network| network.contains(address))
+        self.0.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
     /// The far end of a request that came from `peer` with these headers.
@@ -74,31 +69,10 @@ fn hop_address(text: &str) -> Option<SocketAddr> {
     text.parse().ok().or_else(bare)
 }
 
-impl Network {
-    fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = match text.split_once('/') {
-            Some((address, prefix)) => (address, Some(prefix.parse().ok()?)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.trim().parse().ok()?;
-        let width = if address.is_ipv4() { 32 } else { 128 };
-        let prefix = prefix.unwrap_or(width);
-        (prefix <= width).then_some(Self { address, prefix })
-    }
-
-    fn contains(&self, other: IpAddr) -> bool {
-        match (self.address.to_canonical(), other.to_canonical()) {
-            (IpAddr::V4(ours), IpAddr::V4(other)) => {
-                let shift = 32 - u32::from(self.prefix.min(32));
-                (u64::from(u32::from(ours)) >> shift) == (u64::from(u32::from(other)) >> shift)
-            }
-            (IpAddr::V6(ours), IpAddr::V6(other)) => {
-                let shift = 128 - u32::from(self.prefix);
-                shift == 128 || (u128::from(ours) >> shift) == (u128::from(other) >> shift)
-            }
-            _ => false,
-        }
-    }
+fn parse_network(text: &str) -> Option<IpNet> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()?;
+    let address = IpNet::from(network.addr().to_canonical());
+    IpNet::new(address.addr(), network.prefix_len().min(address.prefix_len())).ok()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use host_proto::id::ReplicaId;
 use host_proto::limits::LOG_LINE;
 use host_proto::message::{LogLine, LogStream};
 
-use crate::docker::civil;
+use crate::docker::timestamp;
 
 /// The lines of a piece: one, or several when it is longer than a line may be (R81).
 pub(super) fn lines(replica: &ReplicaId, frame: LogOutput) -> Vec<LogLine> {
@@ -57,7 +57,7 @@ pub(super) fn text(frame: LogOutput) -> String {
 /// Takes the time from the front. A piece without one keeps all its bytes.
 fn timed(bytes: &[u8]) -> (u64, &[u8]) {
     let space = bytes.iter().take(40).position(|byte| *byte == b' ');
-    let time = space.and_then(|at| civil::micros(std::str::from_utf8(&bytes[..at]).ok()?));
+    let time = space.and_then(|at| timestamp::micros(std::str::from_utf8(&bytes[..at]).ok()?));
     match (space, time) {
         (Some(at), Some(time)) => (time, &bytes[at + 1..]),
         _ => (0, bytes),
