@@ -1,11 +1,13 @@
 //! Development tasks: `cargo xtask generate` writes the generated protobuf code, `cargo xtask tidy` checks the house,
-//! `cargo xtask map` prints the map of crates that ARCHITECTURE.md shows.
+//! `cargo xtask map` prints the map of crates that ARCHITECTURE.md shows, `cargo xtask public-api DIR` lists the library API.
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
 mod generate;
+mod public_api;
 mod tidy;
 
 fn main() -> Result<ExitCode> {
@@ -16,6 +18,12 @@ fn main() -> Result<ExitCode> {
         ["tidy"] => tidy::run(&generate::root(), tidy::Depth::Full),
         ["tidy", "--quick"] => tidy::run(&generate::root(), tidy::Depth::Quick),
         ["map"] => tidy::print_map().map(|()| ExitCode::SUCCESS),
-        other => bail!("unknown task {other:?}; there are: generate, tidy [--quick], map"),
+        ["public-api", root] => {
+            for line in public_api::list(root.as_ref())? {
+                writeln!(std::io::stdout(), "{line}")?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        other => bail!("unknown task {other:?}; there are: generate, tidy [--quick], map, public-api DIR"),
     }
 }

@@ -1,0 +1,95 @@
+"""Records the fixtures of tests/compat from a running server, host and agent. Run it through tests/compat/generate."""
+
+import gzip
+import json
+import pathlib
+import shutil
+import subprocess
+import tarfile
+
+import peers
+import projects
+import surface
+from grounds import OneHost
+from plane import AGENT, Plane
+from world import Child, World, check
+
+HOST_FILES = ("/etc/machine-id", "/etc/5050/agent.json", "/var/lib/5050/state.cache")
+# Each list, and the fields of its items that a restart must not change.
+LISTS = {
+    "agents": ("instance_uid", "name"),
+    "api-tokens": ("id", "label", "role"),
+    "assignments": ("id", "config", "selector"),
+    "configs": ("name",),
+    "hosts": ("id", "name", "machine_id"),
+    "services": ("id", "project", "name"),
+    "tokens": ("id", "label"),
+    "users": ("name", "role"),
+}
+
+
+def cli(plane: Plane, *argv: str, text: str = "") -> str:
+    """Runs the CLI with no credentials but the saved context."""
+    env = {"PATH": "/usr/bin:/bin", "MUSTER_CONFIG_DIR": str(plane.world.folder / "cli")}
+    done = subprocess.run(plane.command(*argv), env=env, input=text, text=True, capture_output=True, timeout=60)
+    check(done.returncode == 0, f"muster {argv[0]}: {done.stderr}")
+    return done.stdout
+
+
+def inventory(plane: Plane) -> dict[str, list[list[str]]]:
+    found = {}
+    for noun, fields in LISTS.items():
+        listed = json.loads(cli(plane, noun, "list", "-o", "json"))
+        items = listed["items"] if isinstance(listed, dict) else listed
+        found[noun] = sorted([item[field] for field in fields] for item in items)
+    return found
+
+
+def start_agent(plane: Plane) -> Child:
+    flags = ["--token", plane.enrolment, "--ca", plane.ca, "--state-dir", plane.world.folder / "client", "--name", "web"]
+    return plane.world.start("agent", plane.lab.client(peers.our_agent_binary(), plane.url("ws"), *flags))
+
+
+def save_context(plane: Plane) -> None:
+    """Logs in, then replaces the session's token, which would expire, with an API token."""
+    cli(plane, "login", plane.console.geturl(), "--fingerprint", plane.pin(), "--password-stdin", text=plane.first["admin_password"])
+    file = plane.world.folder / "cli/contexts.json"
+    (context,) = json.loads(file.read_text())["contexts"].values()
+    token = plane.api("POST", "/api/v1/api-tokens", {"label": "fixture", "role": "admin"})["token"]
+    file.write_text(file.read_text().replace(context["token"], token))
+
+
+def write(name: str, text: str) -> None:
+    data = f"{text}\n".encode()
+    (surface.FIXTURES / name).write_bytes(gzip.compress(data, mtime=0) if name.endswith(".gz") else data)
+
+
+def record(world: World) -> None:
+    ground = OneHost(world)
+    plane = ground.plane
+    plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
+    agent = start_agent(plane)
+    plane.api("POST", "/api/v1/configs", {"name": "web", "message": "first", "files": [{"name": "a.yaml", "body": "level: info\n"}]})
+    plane.api("POST", "/api/v1/assignments", {"config": "web", "selector": "service.name=web"})
+    plane.until("web", "to apply its configuration", lambda it: it["config"]["state"] == "in sync")
+    save_context(plane)
+
+    write("cli.txt.gz", "\n".join(surface.cli()))
+    write("metrics.txt", "\n".join(sorted(surface.metrics(plane))))
+    write("openapi.json.gz", json.dumps(plane.api("GET", "/api/v1/openapi.json")))
+    (world.folder / "expected.json").write_text(json.dumps({"credentials": plane.first, "inventory": inventory(plane)}))
+    agent.stop()
+    ground.host.run("systemctl", "stop", AGENT)
+    plane.backup("backup")
+    plane.stop()
+    (world.folder / "host").mkdir()
+    for file in HOST_FILES:
+        shutil.copy(ground.host.path(file), world.folder / "host" / pathlib.Path(file).name)
+    with tarfile.open(surface.FIXTURES / "state.tar.gz", "w:gz") as archive:
+        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "expected.json"):
+            archive.add(world.folder / name, name)
+
+
+if __name__ == "__main__":
+    with World("fixtures") as scratch:
+        record(scratch)
