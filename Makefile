@@ -12,17 +12,19 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 # Seconds that `make fuzz` spends on each target.
 FUZZ_SECONDS ?= 20
+# Without console/dist, Cargo builds the console in parallel with the crates. An existing one must not be stale.
+REFRESH_CONSOLE = [[ ! -e console/dist ]] || $(MAKE) --no-print-directory console/dist/index.html
 LINTS := fmt ruff mypy shell go clippy deny tidy
 
-.PHONY: help run check test test-full bench lint console pictures interop lab fmt fuzz clean
+.PHONY: help run check test test-full dist bench lint console pictures interop lab fmt fuzz clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: ## install what is missing, build, and start a server with a demo agent on this machine
 	@tools/bootstrap run
-	@$(MAKE) --no-print-directory console/dist/index.html
-	@cargo build --profile quick --package muster
+	@$(REFRESH_CONSOLE)
+	@cargo build --locked --profile quick --package muster
 	@exec $(TARGET)/quick/muster dev $(ARGS)
 
 check: ## lints and unit tests: run this after each change
@@ -34,8 +36,16 @@ test: ## everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-test-full: ## make test, plus the second Docker engine, long fault runs and the released binary
+test-full: ## make test, plus the second Docker engine, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
+
+dist: ## tarball, .deb, container image and checksums in target/dist (MUSTER_BIN packages an existing binary)
+ifndef MUSTER_BIN
+	@tools/bootstrap run
+	@$(REFRESH_CONSOLE)
+	@cargo build --locked --release --package muster
+endif
+	@tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" "$(TARGET)/dist"
 
 lint: ## formatting, linters, licences and sources of dependencies, the repository's own rules
 	@tools/bootstrap lint
@@ -48,7 +58,8 @@ console: ## types, unit tests and build of the console
 pictures: ## every screen at three widths in two themes into var/pictures, and the guide's pictures
 	@tools/bootstrap pictures
 	@$(MAKE) --no-print-directory console/dist/index.html
-	@cd console && npm run --silent pictures -- ../var/pictures $(ARGS)
+	@cargo build --package muster
+	@cd console && MUSTER_BIN=$(abspath $(TARGET))/debug/muster npm run --silent pictures -- ../var/pictures $(ARGS)
 
 interop: ## the tests with other makers' agents and servers (ARGS="word" runs only those with the word in their name)
 	@tools/bootstrap test
@@ -59,8 +70,9 @@ interop: ## the tests with other makers' agents and servers (ARGS="word" runs on
 lab: ## the tests on several hosts with their own Docker engines, as root (ARGS="word" as above)
 	@tools/bootstrap lab
 	@$(MAKE) --no-print-directory console/dist/index.html
+	@interop/build go
 	@$(if $(MUSTER_TEST_FULL),tests/lab/build)
-	@cargo build --workspace --bin muster --test engine
+	@cargo build --workspace --bin muster --example agent --test engine
 	@MUSTER_BIN=$(TARGET)/debug/muster tests/lab/run $(ARGS)
 
 bench: ## measure what agents and hosts cost, beside a stateless server on opamp-go and beside docker run

@@ -7,7 +7,6 @@ use std::process::Command;
 use std::{fs, time::Duration};
 
 use anyhow::Context;
-use nix::sys::signal::Signal;
 use nix::{time::ClockId, unistd::Pid};
 
 /// A program that is to end with the process that started it.
@@ -37,7 +36,8 @@ pub(super) fn held(command: &Command) -> anyhow::Result<Command> {
 
 /// The other side of [`held`].
 pub(super) fn become_held(args: &HeldArgs) -> anyhow::Result<()> {
-    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
     // It may have ended before the kernel was told.
     anyhow::ensure!(nix::unistd::getppid() == Pid::from_raw(args.parent), "the benchmark has ended");
     let (program, arguments) = args.command.split_first().context("no program")?;
@@ -56,8 +56,11 @@ impl Process {
     /// Fails if there is no such process.
     pub(super) fn new(pid: u32) -> anyhow::Result<Self> {
         let pid = i32::try_from(pid).context("a process id this large does not exist")?;
-        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(pid))
-            .with_context(|| format!("process {pid} cannot be measured"))?;
+        #[cfg(target_os = "linux")]
+        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(pid));
+        #[cfg(not(target_os = "linux"))]
+        let clock = Err(anyhow::anyhow!("benchmarks need Linux"));
+        let clock = clock.with_context(|| format!("process {pid} cannot be measured"))?;
         Ok(Self { pid, clock })
     }
 

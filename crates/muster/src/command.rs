@@ -1,5 +1,6 @@
 //! The operator's commands: each talks to the API of a server, except `admin`, which works on the data itself.
 
+#[cfg(target_os = "linux")]
 pub(crate) mod agent;
 mod agents;
 mod api_tokens;
@@ -32,6 +33,7 @@ use crate::cli::{AdminArgs, AdminVerb, CompletionArgs, ResetLogin};
 use crate::failure::{Failure, Kind};
 use crate::output;
 
+#[cfg(target_os = "linux")]
 pub(crate) use agent::agent;
 pub(crate) use agents::agents;
 pub(crate) use api_tokens::api_tokens;
@@ -50,6 +52,13 @@ pub(crate) use views::views;
 /// A runtime for one command.
 fn runtime() -> Result<Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| Failure::of(&error))
+}
+
+/// `muster agent`, on a platform without the host agent.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn agent(_args: crate::cli::agent::AgentArgs, _debug: bool) -> Result<(), Failure> {
+    Err(Failure::usage("the host agent runs only on Linux")
+        .hint("To add a Linux host, run: muster hosts add"))
 }
 
 /// `muster admin`.

@@ -3,7 +3,9 @@
 
 mod agent;
 mod breath;
+#[cfg(target_os = "linux")]
 mod door;
+#[cfg_attr(not(target_os = "linux"), path = "dev/host_unsupported.rs")]
 mod host;
 
 use std::net::{SocketAddr, TcpListener};
@@ -97,7 +99,7 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
 
 /// Runs the demo host, where there can be one, until it is told to stop.
 async fn show_host(
-    options: Option<host_agent::Options>,
+    options: Option<host::Options>,
     server: SocketAddr,
     client: Option<api::Client>,
     mut stopped: watch::Receiver<bool>,
@@ -212,7 +214,7 @@ fn is_here(url: &str) -> bool {
     ["http://127.", "http://localhost:", "http://[::1]"].iter().any(|start| url.starts_with(start))
 }
 
-fn greeting(started: &Started, data_dir: &Path, host: &Result<host_agent::Options, String>) -> String {
+fn greeting(started: &Started, data_dir: &Path, host: &Result<host::Options, String>) -> String {
     let first = started.app.first_start();
     let mut lines = vec![
         format!("Muster {} for a look around, on this machine only", env!("CARGO_PKG_VERSION")),

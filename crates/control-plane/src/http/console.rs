@@ -1,7 +1,5 @@
 //! The console: files that were built into the binary. A path that is no file is a page of the single-page
-//! application. Without a built console a placeholder says how to make one.
-
-use std::borrow::Cow;
+//! application. `build.rs` supplies the files.
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
@@ -10,13 +8,8 @@ use rust_embed::{EmbeddedFile, RustEmbed};
 use server_base::http::problem::ApiError;
 
 #[derive(RustEmbed)]
-#[folder = "$CARGO_MANIFEST_DIR/../../console/dist"]
-#[allow_missing = true]
+#[folder = "$CONSOLE_DIST"]
 struct Files;
-
-const PLACEHOLDER: &str = "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>Muster</title></head>\n\
-    <body><h1>Muster</h1><p>This binary was built without its console. Run <code>make console</code> and build \
-    again. The API under <code>/api/v1</code> and the command line work.</p></body></html>\n";
 
 /// Whatever is not the API's.
 pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Response {
@@ -37,12 +30,8 @@ pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Respo
     }
     match Files::get("index.html") {
         Some(index) => file("index.html", index, &headers),
-        None => html(Cow::Borrowed(PLACEHOLDER.as_bytes())),
+        None => StatusCode::NOT_FOUND.into_response(),
     }
-}
-
-fn html(body: Cow<'static, [u8]>) -> Response {
-    ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], Bytes::from_owner(body)).into_response()
 }
 
 fn file(path: &str, found: EmbeddedFile, headers: &HeaderMap) -> Response {

@@ -45,7 +45,10 @@ impl Agents {
     pub(crate) fn all(&self) -> &BTreeMap<String, AgentBinary> {
         self.known.get_or_init(|| {
             let mut all = BTreeMap::new();
-            if let Ok(own) = std::env::current_exe().and_then(|path| read(&path)) {
+            // Hosts run Linux, so a server on another system cannot offer its own binary.
+            if cfg!(target_os = "linux")
+                && let Ok(own) = std::env::current_exe().and_then(|path| read(&path))
+            {
                 all.insert(std::env::consts::ARCH.to_owned(), own);
             }
             for entry in std::fs::read_dir(&self.directory).into_iter().flatten().flatten() {

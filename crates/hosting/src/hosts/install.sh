@@ -47,6 +47,15 @@ else
   $fetch "$url/api/agent/v1/binary/$arch" -o "$new"
   echo "$hash  $new" | sha256sum -c --quiet || { echo 'muster-join: the agent that came is not the one that was promised' >&2; exit 65; }
   chmod 755 "$new"
+  case $("$new" --version </dev/null) in
+    'muster '*) ;;
+    *)
+      echo "muster-join: the agent from $url does not run on this machine; nothing was installed" >&2
+      echo "muster-join: put a static Linux build into the server's data directory as agents/muster-$arch and restart the server," >&2
+      echo "muster-join: or set MUSTER_INSTALL_DIR if $into is mounted noexec" >&2
+      exit 69
+      ;;
+  esac
   mv -f "$new" "$into/muster"
 fi
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use api::Client;
 use api::hosts::NewJoinToken;
-use host_agent::{Identity, JoinOptions, Options};
+pub(super) use host_agent::Options;
+use host_agent::{Identity, JoinOptions};
 use host_proto::Secret;
 use host_proto::join::{CONNECT_PATH, TrustAnchor};
 
