@@ -9,15 +9,21 @@
 //! [`answer`] (what is sent).
 
 pub mod answer;
+mod connection_offer;
 pub mod kept;
 mod lockstep;
 pub mod offer;
+mod packages_offer;
+mod reply;
 pub mod sequence;
 pub mod session;
 pub mod settings;
 
 pub use answer::Answer;
+pub use connection_offer::ConnectionOffer;
 pub use kept::{Kept, WHOLE_UP_TO};
 pub use offer::{CarriedOffer, ConfigOffer, OfferState};
-pub use session::{Received, Refused, ServerSession};
+pub use packages_offer::PackagesOffer;
+pub use reply::Reply;
+pub use session::{Received, Refused, SendError, ServerSession};
 pub use settings::{SessionSettings, Transport};

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use opamp_proto::server::{ConfigOffer, ServerSession, Transport};
-use opamp_proto::{InstanceUid, Moment};
+use opamp_proto::server::{ConfigOffer, ConnectionOffer, PackagesOffer, SendError, ServerSession, Transport};
+use opamp_proto::{InstanceUid, Moment, wire};
 use tokio::runtime::Handle;
 
 use crate::clock::Clock;
@@ -154,11 +154,54 @@ impl<H: Handler> Agent<H> {
     /// Says what the agent is to run; `None` offers nothing more. A WebSocket is told at once, a polling agent
     /// with its next answer, and only if its capabilities allow (CFG-3).
     pub fn offer_config(&self, offer: Option<Arc<ConfigOffer>>) {
+        self.update(|live| live.session.offer_config(offer));
+    }
+
+    /// Sets the agent's connection settings: see [`ServerSession::offer_connection_settings`].
+    pub fn offer_connection_settings(&self, offer: Option<Arc<ConnectionOffer>>) {
+        self.update(|live| live.session.offer_connection_settings(offer));
+    }
+
+    /// Sets the agent's packages: see [`ServerSession::offer_packages`].
+    pub fn offer_packages(&self, offer: Option<Arc<PackagesOffer>>) {
+        self.update(|live| live.session.offer_packages(offer));
+    }
+
+    /// Announces the server's custom capabilities to this agent.
+    pub fn set_custom_capabilities(&self, capabilities: Vec<String>) {
+        self.update(|live| live.session.set_custom_capabilities(capabilities));
+    }
+
+    /// Queues a custom message: see [`ServerSession::send_custom_message`].
+    pub fn send_custom_message(&self, message: &wire::CustomMessage) -> Result<(), SendError> {
+        self.queue(|session| session.send_custom_message(message))
+    }
+
+    /// Queues the restart command. [`Handler::sent`] reports when it is sent.
+    pub fn restart(&self) -> Result<(), SendError> {
+        self.queue(ServerSession::restart)
+    }
+
+    /// Asks for the full list of available components.
+    pub fn request_components(&self) -> Result<(), SendError> {
+        self.queue(ServerSession::request_components)
+    }
+
+    fn queue(
+        &self,
+        queue: impl FnOnce(&mut ServerSession) -> Result<(), SendError>,
+    ) -> Result<(), SendError> {
+        self.update(|live| if live.ended { Err(SendError::Disconnected) } else { queue(&mut live.session) })
+    }
+
+    /// Changes the session and wakes its connection.
+    fn update<R>(&self, update: impl FnOnce(&mut Live) -> R) -> R {
         let mut live = self.lock();
-        live.session.offer_config(offer);
+        let result = update(&mut live);
         if let Some(outbox) = &live.outbox {
             outbox.push(self.uid);
         }
+        result
     }
 
     /// Ends the connection that carries the agent, and with it every agent on it. An agent that polls has no

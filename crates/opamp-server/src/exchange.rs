@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
-use opamp_proto::server::{Answer, Received, ServerSession, Transport};
+use opamp_proto::server::{Answer, Received, Reply, ServerSession, Transport};
 use opamp_proto::uid::InvalidUid;
 use opamp_proto::{InstanceUid, Moment, RawAgentToServer, ServerCapabilities, wire};
 
 use crate::agent::{Agent, CloseReason, Disconnect, Live, NewAgent, Peer};
 use crate::handler::{Direction, Handler, Overload, Rejection, StatusReport};
 use crate::outbox::Outbox;
+use crate::requests::Requests;
 use crate::server::Shared;
 use crate::traffic::Flow;
 
@@ -156,6 +157,10 @@ impl<H: Handler> Via<H> {
         message: &RawAgentToServer<'_>,
     ) -> Option<Outcome> {
         agent.hear(now);
+        let requests = match Requests::decode(message) {
+            Ok(requests) => requests,
+            Err(why) => return Some(self.refuse(agent, why)),
+        };
         let mut live = agent.lock();
         if live.ended {
             return None;
@@ -173,7 +178,23 @@ impl<H: Handler> Via<H> {
             self.shared.handler.reported(agent, &StatusReport { message, received, first: false });
             live = agent.lock();
         }
+        if let Some(requests) = requests {
+            drop(live);
+            return Some(self.serve(agent, *requests, received));
+        }
         Some(self.answer(now, agent, live, received))
+    }
+
+    /// Passes a message's requests to the application, and answers it.
+    fn serve(&mut self, agent: &Arc<Agent<H>>, requests: Requests, received: Received) -> Outcome {
+        let Err(why) = requests.dispatch(&self.shared.handler, agent, received) else {
+            return self.answer(self.shared.clock.now(), agent, agent.lock(), received);
+        };
+        // An error excludes all other fields (ERR-1), so the regular answer follows separately.
+        if let Some(outbox) = &self.outbox {
+            outbox.push(agent.instance_uid());
+        }
+        self.refuse(agent, why)
     }
 
     /// BAD_REQUEST for an agent that has a session.
@@ -197,27 +218,30 @@ impl<H: Handler> Via<H> {
         if received.wants_uid {
             live.session.rename(self.shared.agents.promise(uid, || self.shared.fresh_uid()));
         }
-        let answer = live.session.poll_answer(now, &self.shared.settings.session);
+        let answer = live.session.poll_reply(now, &self.shared.settings.session);
         let wake = live.session.poll_timeout();
         if received.interleaved {
             live.session.settle();
         }
         drop(live);
-        let mut answer = answer.unwrap_or_else(|| acknowledge(uid));
+        let mut reply = answer.unwrap_or_else(|| acknowledge(uid).into());
         if received.interleaved {
             // DUP-7: whoever sent this takes another instance_uid, the other one keeps it.
-            answer.renamed_to = Some(self.shared.fresh_uid());
+            reply.answer.renamed_to = Some(self.shared.fresh_uid());
         }
         if received.disconnected {
             self.part(agent, Disconnect::Goodbye);
         }
-        Outcome::Answer { bytes: self.leaving(agent, &answer), wake }
+        Outcome::Answer { bytes: self.leaving(agent, &reply), wake }
     }
 
     /// Encodes what leaves for an agent, and lets the application look on.
-    pub(crate) fn leaving(&self, agent: &Arc<Agent<H>>, answer: &Answer) -> Bytes {
+    pub(crate) fn leaving(&self, agent: &Arc<Agent<H>>, reply: &Reply) -> Bytes {
+        if !reply.is_plain() {
+            self.shared.handler.sent(agent, reply);
+        }
         let framed = self.outbox.is_some();
-        let bytes = answer.encode(framed);
+        let bytes = reply.encode(framed);
         let message = if framed { opamp_proto::frame::data(&bytes).unwrap_or_default() } else { &bytes[..] };
         self.shared.handler.passed(agent, Direction::ToAgent, message);
         bytes
@@ -278,6 +302,10 @@ impl<H: Handler> Via<H> {
             clock: self.shared.clock,
         }));
         self.remember_offer(&agent);
+        let requests = match Requests::decode(message) {
+            Ok(requests) => requests,
+            Err(why) => return bad_request(uid.to_bytes(), why),
+        };
         let received = match agent.lock().session.receive(message) {
             Ok(received) => received,
             Err(refused) => return bad_request(uid.to_bytes(), refused.to_string()),
@@ -298,6 +326,9 @@ impl<H: Handler> Via<H> {
         self.flow().processed(true);
         self.shared.handler.passed(&agent, Direction::FromAgent, data);
         self.shared.handler.reported(&agent, &report);
+        if let Some(requests) = requests {
+            return self.serve(&agent, *requests, received);
+        }
         self.answer(self.shared.clock.now(), &agent, agent.lock(), received)
     }
 

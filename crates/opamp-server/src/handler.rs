@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, Method, header};
-use opamp_proto::server::Received;
+use opamp_proto::server::{Received, Reply};
 use opamp_proto::{Part, PartSet, RawAgentToServer, wire};
 
 use crate::agent::{Agent, Disconnect, Peer};
@@ -38,6 +38,30 @@ pub trait Handler: Sized + Send + Sync + 'static {
 
     /// The agent's session ended.
     fn disconnected(&self, agent: &Arc<Agent<Self>>, why: Disconnect);
+
+    /// The agent sent a custom message. Called in order, after [`Self::reported`], and not for a retransmission.
+    fn custom_message(&self, agent: &Arc<Agent<Self>>, message: wire::CustomMessage) {
+        let _ = (agent, message);
+    }
+
+    /// The agent requests OpAMP connection settings, usually with a CSR (CONN-26). Respond now or later with
+    /// [`Agent::offer_connection_settings`]. Called after [`Self::reported`], and again for a retransmission.
+    ///
+    /// # Errors
+    /// The text is sent to the agent as BAD_REQUEST.
+    fn connection_settings_requested(
+        &self,
+        agent: &Arc<Agent<Self>>,
+        request: wire::OpAmpConnectionSettingsRequest,
+    ) -> Result<(), String> {
+        let _ = (agent, request);
+        Ok(())
+    }
+
+    /// A reply that is not [plain](Reply::is_plain) was handed to the transport.
+    fn sent(&self, agent: &Arc<Agent<Self>>, reply: &Reply) {
+        let _ = (agent, reply);
+    }
 
     /// A message passed between an agent and this server, encoded, without the framing of its transport: for
     /// looking on. Called for every message of an agent that has a session, so an implementation that is not

@@ -24,6 +24,7 @@ mod http;
 mod listener;
 mod outbox;
 mod pollers;
+mod requests;
 mod seldom;
 pub mod server;
 mod service;

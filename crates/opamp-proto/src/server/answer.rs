@@ -56,13 +56,13 @@ impl Answer {
     }
 }
 
-fn field(tag: u32, bytes: &[u8], out: &mut BytesMut) {
+pub(super) fn field(tag: u32, bytes: &[u8], out: &mut BytesMut) {
     encode_key(tag, WireType::LengthDelimited, out);
     encode_varint(bytes.len() as u64, out);
     out.put_slice(bytes);
 }
 
-fn number(tag: u32, value: u64, out: &mut BytesMut) {
+pub(super) fn number(tag: u32, value: u64, out: &mut BytesMut) {
     encode_key(tag, WireType::Varint, out);
     encode_varint(value, out);
 }

@@ -1,4 +1,4 @@
-//! When a remote configuration is offered: RCFG-7, RCFG-8, CFG-3, and how often at most.
+//! When a configuration, connection settings or packages are offered (RCFG-8, CONNSTAT-7, PKGSTAT-6), and how often at most.
 //!
 //! ```text
 //!                    agent reports the offered hash (applied, applying or failed)
@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
+use super::{ConnectionOffer, PackagesOffer};
 use crate::hash;
 use crate::moment::Moment;
 use crate::wire;
@@ -89,22 +90,56 @@ pub enum OfferState {
 /// Whoever makes the sessions keeps it between the two.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CarriedOffer {
-    offer: Arc<ConfigOffer>,
-    times: u8,
-    sent_at: Moment,
+    pub(super) config: Option<Attempts<ConfigOffer>>,
+    pub(super) connection: Option<Attempts<ConnectionOffer>>,
+    pub(super) packages: Option<Attempts<PackagesOffer>>,
 }
 
 impl CarriedOffer {
     /// Whether it is too old to count.
     pub fn is_over(&self, now: Moment) -> bool {
-        now.since(self.sent_at) >= MEMORY
+        !(self.config.as_ref().is_some_and(|attempts| attempts.count(now))
+            || self.connection.as_ref().is_some_and(|attempts| attempts.count(now))
+            || self.packages.as_ref().is_some_and(|attempts| attempts.count(now)))
+    }
+}
+
+/// How often one offer was sent, and when last.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Attempts<T> {
+    offer: Arc<T>,
+    times: u8,
+    sent_at: Moment,
+}
+
+impl<T> Clone for Attempts<T> {
+    fn clone(&self) -> Self {
+        Self { offer: self.offer.clone(), times: self.times, sent_at: self.sent_at }
+    }
+}
+
+impl<T> Attempts<T> {
+    /// Whether they are recent enough to count.
+    pub(super) fn count(&self, now: Moment) -> bool {
+        now.since(self.sent_at) < MEMORY
+    }
+}
+
+/// An offer that agents acknowledge by its hash.
+pub(super) trait Hashed {
+    fn digest(&self) -> &[u8];
+}
+
+impl Hashed for ConfigOffer {
+    fn digest(&self) -> &[u8] {
+        &self.hash
     }
 }
 
 /// The offer to one agent.
-#[derive(Debug, Clone)]
-pub(super) struct Offering {
-    pub(super) offer: Arc<ConfigOffer>,
+#[derive(Debug)]
+pub(super) struct Offering<T = ConfigOffer> {
+    pub(super) offer: Arc<T>,
     pub(super) state: OfferState,
     /// Whether the operator wants it. One that was carried over rests until it is wanted again.
     pub(super) wanted: bool,
@@ -117,28 +152,28 @@ fn pause(times: u8) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << u32::from(times.saturating_sub(1)).min(16))
 }
 
-impl Offering {
-    pub(super) fn new(offer: Arc<ConfigOffer>, reported: Option<&[u8]>) -> Self {
+impl<T: Hashed> Offering<T> {
+    pub(super) fn new(offer: Arc<T>, reported: Option<&[u8]>) -> Self {
         let mut offering = Self { offer, state: OfferState::Due, wanted: true, sent_at: None };
-        if reported == Some(&offering.offer.hash[..]) {
+        if reported == Some(offering.offer.digest()) {
             offering.state = OfferState::Settled { times: 0 };
         }
         offering
     }
 
     /// What is to be known of it when the agent comes back; nothing if it was never sent.
-    pub(super) fn carry_out(&self) -> Option<CarriedOffer> {
+    pub(super) fn carry_out(&self) -> Option<Attempts<T>> {
         let times = match self.state {
             OfferState::Due => 0,
             OfferState::Sent { times, .. } | OfferState::Settled { times } => times,
             OfferState::GivenUp => REPETITIONS + 1,
         };
-        Some(CarriedOffer { offer: self.offer.clone(), times, sent_at: self.sent_at? })
+        Some(Attempts { offer: self.offer.clone(), times, sent_at: self.sent_at? })
     }
 
     /// The agent is back in a new session. What it holds is not known yet: it may have lost what it had confirmed.
-    pub(super) fn carry_in(now: Moment, carried: CarriedOffer) -> Self {
-        let CarriedOffer { offer, times, sent_at } = carried;
+    pub(super) fn carry_in(now: Moment, carried: Attempts<T>) -> Self {
+        let Attempts { offer, times, sent_at } = carried;
         let state =
             if times > REPETITIONS { OfferState::GivenUp } else { OfferState::Sent { times, next: now } };
         Self { offer, state, wanted: false, sent_at: Some(sent_at) }
@@ -146,7 +181,7 @@ impl Offering {
 
     /// The agent said which hash it holds.
     pub(super) fn reported(&mut self, hash: &[u8]) {
-        let same = hash == self.offer.hash;
+        let same = hash == self.offer.digest();
         self.state = match self.state {
             OfferState::Due if same => OfferState::Settled { times: 0 },
             OfferState::Sent { times, .. } if same => OfferState::Settled { times },
@@ -203,5 +238,66 @@ impl Offering {
             OfferState::Sent { next, .. } => Some(next),
             _ => None,
         }
+    }
+}
+
+/// The offer of one kind, with the hash that the agent last reported for that kind.
+#[derive(Debug)]
+pub(super) struct Slot<T> {
+    pub(super) offering: Option<Offering<T>>,
+    reported: Option<Box<[u8]>>,
+    /// Whether the last poll allowed sending. Otherwise a timer would fire without effect, again and again.
+    allowed: bool,
+}
+
+impl<T> Default for Slot<T> {
+    fn default() -> Self {
+        Self { offering: None, reported: None, allowed: false }
+    }
+}
+
+impl<T: Hashed> Slot<T> {
+    pub(super) fn set(&mut self, offer: Option<Arc<T>>) {
+        match (&mut self.offering, offer) {
+            (Some(offering), Some(offer)) if offering.offer.digest() == offer.digest() => {
+                offering.offer = offer;
+                offering.wanted = true;
+            }
+            (_, offer) => self.offering = offer.map(|offer| Offering::new(offer, self.reported.as_deref())),
+        }
+    }
+
+    pub(super) fn reported(&mut self, hash: &[u8]) {
+        if let Some(offering) = &mut self.offering {
+            offering.reported(hash);
+        }
+        self.reported = (hash.len() <= super::WHOLE_UP_TO).then(|| hash.into());
+    }
+
+    pub(super) fn offered(&self) -> Option<(&Arc<T>, OfferState)> {
+        let offering = self.offering.as_ref().filter(|offering| offering.wanted)?;
+        Some((&offering.offer, offering.state))
+    }
+
+    pub(super) fn was_sent(&self) -> bool {
+        self.offering.as_ref().is_some_and(|offering| offering.sent_at.is_some())
+    }
+
+    /// The offer, if it is due. Unless the agent `reports` a status, sending settles it for this session.
+    pub(super) fn poll(&mut self, now: Moment, allowed: bool, reports: bool) -> Option<Arc<T>> {
+        self.allowed = allowed;
+        let offering = self.offering.as_mut().filter(|offering| allowed && offering.wanted)?;
+        if !offering.is_due(now) {
+            return None;
+        }
+        offering.sent(now);
+        if !reports {
+            offering.state = OfferState::Settled { times: 1 };
+        }
+        Some(offering.offer.clone())
+    }
+
+    pub(super) fn timeout(&self) -> Option<Moment> {
+        self.offering.as_ref().filter(|offering| self.allowed && offering.wanted)?.timeout()
     }
 }

@@ -2,11 +2,15 @@
 //! [`ServerSession::poll_answer`] composes what is to be sent at that moment, so that a reply, a push and a
 //! repetition cannot disagree (S3); [`ServerSession::poll_timeout`] says when to look again.
 
+mod outgoing;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
 
+use self::outgoing::Outgoing;
+pub use self::outgoing::SendError;
 use super::answer::Answer;
 use super::kept::Kept;
 use super::lockstep::Lockstep;
@@ -82,6 +86,7 @@ pub struct ServerSession {
     config_hash: Option<Box<[u8]>>,
     config_failed: bool,
     offering: Option<Box<Offering>>,
+    outgoing: Option<Box<Outgoing>>,
     parts: [Option<Kept>; 8],
 }
 
@@ -103,6 +108,7 @@ impl ServerSession {
             config_hash: None,
             config_failed: false,
             offering: None,
+            outgoing: None,
             parts: [const { None }; 8],
         }
     }
@@ -119,6 +125,11 @@ impl ServerSession {
         if let Some(offering) = &mut self.offering {
             offering.reconnected(now);
         }
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.announced = false;
+            outgoing.connection.offering.iter_mut().for_each(|offering| offering.reconnected(now));
+            outgoing.packages.offering.iter_mut().for_each(|offering| offering.reconnected(now));
+        }
     }
 
     /// Processes a message. An error leaves the session as it was.
@@ -131,6 +142,10 @@ impl ServerSession {
             self.knowledge = Knowledge::Missing { asked: None };
             self.duplicate_waits = true;
             return Ok(Received { interleaved: true, ..Received::default() });
+        }
+        if let (Some(outgoing), Step::Gap | Step::Again) = (&mut self.outgoing, step) {
+            // The agent restarted or missed an answer.
+            outgoing.announced = false;
         }
         self.answer_owed = true;
         self.leaving = message.agent_disconnect;
@@ -197,6 +212,7 @@ impl ServerSession {
             let Some(bytes) = message.part(part) else { continue };
             let whole = !matches!(part, Part::EffectiveConfig | Part::AvailableComponents);
             self.parts[part as usize] = Some(Kept::of(bytes, whole));
+            self.take_offer_status(part, bytes);
         }
         if changed.contains(Part::RemoteConfigStatus) {
             self.take_config_status(message.part(Part::RemoteConfigStatus).unwrap_or_default());
@@ -254,15 +270,26 @@ impl ServerSession {
 
     /// What the agent's next session is to know of this one's offer.
     pub fn carry_out(&self) -> Option<CarriedOffer> {
-        self.offering.as_ref()?.carry_out()
+        let outgoing = self.outgoing.as_ref();
+        let config = self.offering.as_ref().and_then(|offering| offering.carry_out());
+        let connection = outgoing.and_then(|outgoing| outgoing.connection.offering.as_ref()?.carry_out());
+        let packages = outgoing.and_then(|outgoing| outgoing.packages.offering.as_ref()?.carry_out());
+        let any = config.is_some() || connection.is_some() || packages.is_some();
+        any.then_some(CarriedOffer { config, connection, packages })
     }
 
     /// Takes over what the agent's last session knew of its offer, before this session has received anything. It
     /// counts once [`Self::offer_config`] names the same configuration again: then how often that was sent goes on,
     /// and it is due at once unless it was given up.
     pub fn carry_in(&mut self, now: Moment, carried: CarriedOffer) {
-        if !carried.is_over(now) && self.offering.is_none() {
-            self.offering = Some(Box::new(Offering::carry_in(now, carried)));
+        if let Some(attempts) = carried.config.filter(|attempts| attempts.count(now)) {
+            self.offering.get_or_insert_with(|| Box::new(Offering::carry_in(now, attempts)));
+        }
+        if let Some(attempts) = carried.connection.filter(|attempts| attempts.count(now)) {
+            self.outgoing().connection.offering.get_or_insert_with(|| Offering::carry_in(now, attempts));
+        }
+        if let Some(attempts) = carried.packages.filter(|attempts| attempts.count(now)) {
+            self.outgoing().packages.offering.get_or_insert_with(|| Offering::carry_in(now, attempts));
         }
     }
 
@@ -350,8 +377,8 @@ impl ServerSession {
     /// whoever was woken then would be woken again at once.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let pushable = self.transport == Transport::WebSocket && self.greeted && self.takes_offers();
-        let offering = self.offering.as_ref().filter(|offering| pushable && offering.wanted)?;
-        offering.timeout()
+        let offering = self.offering.as_ref().filter(|offering| pushable && offering.wanted);
+        offering.and_then(|offering| offering.timeout()).into_iter().chain(self.outgoing_timeout()).min()
     }
 
     /// CFG-3; and nothing is offered to an agent that is leaving.

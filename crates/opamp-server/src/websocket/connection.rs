@@ -306,7 +306,7 @@ impl<H: Handler> Connection<H> {
                 return None;
             }
             let session = &mut live.session;
-            (session.poll_answer(now, &self.via.shared.settings.session), session.poll_timeout())
+            (session.poll_reply(now, &self.via.shared.settings.session), session.poll_timeout())
         };
         self.wake_at(wake);
         answer.map(|answer| Frame::binary(self.via.leaving(&agent, &answer)))
