@@ -182,6 +182,11 @@ impl<H: Handler> Agent<H> {
         self.queue(ServerSession::restart)
     }
 
+    /// Refuses an earlier request with BAD_REQUEST: see [`ServerSession::send_error`].
+    pub fn send_error(&self, message: String) {
+        self.update(|live| live.session.send_error(message));
+    }
+
     /// Asks for the full list of available components.
     pub fn request_components(&self) -> Result<(), SendError> {
         self.queue(ServerSession::request_components)

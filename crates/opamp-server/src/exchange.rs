@@ -229,6 +229,9 @@ impl<H: Handler> Via<H> {
             // DUP-7: whoever sent this takes another instance_uid, the other one keeps it.
             reply.answer.renamed_to = Some(self.shared.fresh_uid());
         }
+        if let Some(new) = reply.answer.renamed_to {
+            self.shared.handler.renamed(&self.principal, uid, new);
+        }
         if received.disconnected {
             self.part(agent, Disconnect::Goodbye);
         }
@@ -393,6 +396,7 @@ impl<H: Handler> Via<H> {
     }
 
     fn rename_answer(&self, uid: InstanceUid, new: InstanceUid) -> Outcome {
+        self.shared.handler.renamed(&self.principal, uid, new);
         let answer = Answer {
             capabilities: self.shared.settings.session.announced(),
             renamed_to: Some(new),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, Method, header};
 use opamp_proto::server::{Received, Reply};
-use opamp_proto::{Part, PartSet, RawAgentToServer, wire};
+use opamp_proto::{InstanceUid, Part, PartSet, RawAgentToServer, wire};
 
 use crate::agent::{Agent, Disconnect, Peer};
 use crate::server::Transport;
@@ -56,6 +56,11 @@ pub trait Handler: Sized + Send + Sync + 'static {
     ) -> Result<(), String> {
         let _ = (agent, request);
         Ok(())
+    }
+
+    /// The server tells an agent to use another instance_uid. May be called repeatedly for one change.
+    fn renamed(&self, principal: &Self::Principal, old: InstanceUid, new: InstanceUid) {
+        let _ = (principal, old, new);
     }
 
     /// A reply that is not [plain](Reply::is_plain) was handed to the transport.

@@ -19,6 +19,8 @@ pub struct Reply {
     pub report_components: bool,
     /// The restart command. Only the instance_uid and capabilities are sent with it (CMD-1).
     pub restart: bool,
+    /// A ServerErrorResponse. Only the instance_uid is sent with it (ERR-1).
+    pub error: Option<Bytes>,
     /// A CustomCapabilities.
     pub custom_capabilities: Option<Bytes>,
     /// A CustomMessage.
@@ -40,6 +42,7 @@ impl From<Answer> for Reply {
             packages: None,
             report_components: false,
             restart: false,
+            error: None,
             custom_capabilities: None,
             custom_message: None,
         }
@@ -72,6 +75,7 @@ impl Reply {
 
     fn fields(&self) -> impl Iterator<Item = (u32, &[u8])> {
         let fields = [
+            (2, self.error.as_deref()),
             (4, self.connection_settings.as_deref()),
             (5, self.packages.as_deref()),
             (9, self.restart.then_some(&[][..])),

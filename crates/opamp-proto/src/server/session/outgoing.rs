@@ -42,8 +42,15 @@ pub(super) struct Outgoing {
     messages: VecDeque<Bytes>,
     custom_capabilities: Option<Bytes>,
     pub(super) announced: bool,
+    error: Option<Bytes>,
     restart: bool,
     components: bool,
+}
+
+impl Outgoing {
+    const fn has_exclusive(&self) -> bool {
+        self.restart || self.error.is_some()
+    }
 }
 
 impl ServerSession {
@@ -79,6 +86,18 @@ impl ServerSession {
         self.require(self.capabilities.has(Bit::AcceptsRestartCommand))?;
         self.outgoing().restart = true;
         Ok(())
+    }
+
+    /// Whether the restart command is still queued.
+    pub fn restart_pending(&self) -> bool {
+        self.outgoing.as_ref().is_some_and(|outgoing| outgoing.restart)
+    }
+
+    /// Queues a BAD_REQUEST in a message of its own, to refuse an earlier request such as a CSR (CSR-17).
+    pub fn send_error(&mut self, error_message: String) {
+        let kind = wire::ServerErrorResponseType::BadRequest;
+        let error = wire::ServerErrorResponse { r#type: kind.into(), error_message, details: None };
+        self.outgoing().error = Some(error.encode_to_vec().into());
     }
 
     /// Sets the ReportAvailableComponents flag in the next message.
@@ -128,9 +147,9 @@ impl ServerSession {
             renamed_to: None,
             config: None,
         });
-        // Over HTTP the command replaces the answer; on a WebSocket it follows everything else.
-        if self.transport == Transport::Http && self.outgoing().restart {
-            return self.restart_command(reply, settings);
+        // Over HTTP an error or command replaces the answer; on a WebSocket it follows everything else.
+        if self.transport == Transport::Http && self.outgoing().has_exclusive() {
+            return self.exclusive(reply, settings);
         }
         reply.connection_settings = self.due_connection_settings(now, settings);
         reply.packages = self.due_packages(now, settings);
@@ -143,12 +162,16 @@ impl ServerSession {
         self.answer_owed |= !reply.is_plain();
         match self.poll_answer(now, settings) {
             Some(answer) => Some(Reply { answer, ..reply }),
-            None => self.restart_command(reply, settings),
+            None => self.exclusive(reply, settings),
         }
     }
 
-    fn restart_command(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
+    /// The next message that must be sent alone.
+    fn exclusive(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
         self.answer_owed = false;
+        if let Some(error) = self.outgoing().error.take() {
+            return Some(Reply { error: Some(error), ..empty });
+        }
         empty.answer.capabilities = settings.announced();
         std::mem::take(&mut self.outgoing().restart).then_some(Reply { restart: true, ..empty })
     }
@@ -196,7 +219,7 @@ impl ServerSession {
     /// When [`Self::poll_reply`] has something to push.
     pub(super) fn outgoing_timeout(&self) -> Option<Moment> {
         let outgoing = self.outgoing.as_ref().filter(|_| self.can_push())?;
-        if outgoing.restart || !outgoing.messages.is_empty() {
+        if outgoing.has_exclusive() || !outgoing.messages.is_empty() {
             return Some(Moment(0));
         }
         outgoing.connection.timeout().into_iter().chain(outgoing.packages.timeout()).min()
