@@ -89,6 +89,12 @@ pub struct AssignmentStatus {
     /// The batch size of the current or last rollout; `batch_percent` is the default for the next one.
     #[serde(default)]
     pub rollout_batch_percent: Option<u32>,
+    /// What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`.
+    #[serde(default)]
+    pub kind: String,
+    /// For a package, the version of `revision`.
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 impl std::ops::Deref for AssignmentStatus {
@@ -143,7 +149,7 @@ pub struct Progress {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAssignment {
-    /// The configuration's name.
+    /// A configuration's name, `package/NAME` or `connection/NAME`.
     pub config: String,
     /// Absent: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -253,7 +259,7 @@ pub struct AssignedAgent {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewRequest {
-    /// The configuration's name.
+    /// A configuration's name, `package/NAME` or `connection/NAME`.
     pub config: String,
     /// Absent: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -351,4 +357,30 @@ pub struct Override {
     pub created_by: String,
     /// When, RFC 3339.
     pub created_at: String,
+}
+
+/// Response of `GET /agents/{uid}/assignments`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AgentAssignmentList {
+    /// One item per package and per kind of connection settings.
+    pub items: Vec<AgentAssignment>,
+}
+
+/// A package or connection profile that is assigned to an agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AgentAssignment {
+    /// The assignment's ID.
+    pub assignment: String,
+    /// `package`, `opamp`, `telemetry` or `other`.
+    pub kind: String,
+    /// `package/NAME` or `connection/NAME`.
+    pub config: String,
+    /// The revision released to the agent; `null` while it waits for its batch.
+    pub revision: Option<u32>,
+    /// For a package, the version of `revision`.
+    pub version: Option<String>,
+    /// As in [`AssignedAgent`].
+    pub state: String,
+    /// The error or progress.
+    pub reason: Option<String>,
 }

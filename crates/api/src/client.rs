@@ -4,9 +4,11 @@
 mod access;
 mod assignments;
 mod configs;
+mod connections;
 mod hosting;
 mod labels;
 mod mask;
+mod packages;
 mod path;
 mod trust;
 

@@ -13,11 +13,13 @@ use crate::time::UnixMillis;
 pub mod damper;
 pub mod desired;
 pub mod rollout;
+pub mod slot;
 pub mod standing;
 
 pub use damper::Damper;
 pub use desired::{By, Desired, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
+pub use slot::Slot;
 pub use standing::{ConfigState, Held, Place, Standing};
 
 /// The number of a configuration in the database.
@@ -98,6 +100,8 @@ pub struct Assignment {
     pub id: AssignmentId,
     /// What is assigned.
     pub config: ConfigId,
+    /// The slot in which it competes with other assignments.
+    pub slot: Slot,
     /// To whom.
     pub selector: Selector,
     /// The higher one wins where two assignments match; of equal ones the older.
@@ -159,6 +163,7 @@ pub(crate) mod tests {
         Assignment {
             id: AssignmentId(id),
             config: ConfigId(1),
+            slot: Slot::Config,
             selector: Selector::everything(),
             priority: 0,
             state: AssignmentState::Done,

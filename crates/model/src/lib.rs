@@ -31,7 +31,7 @@ pub mod user;
 pub use agent::{AgentDetail, AgentFacts, AgentParts, AgentSummary};
 pub use api_token::{ApiToken, ApiTokenId, ApiTokenText};
 pub use assignment::{
-    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, Place, RevisionId,
+    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, Place, RevisionId, Slot,
 };
 pub use attribute::{Attribute, AttributeValue, Attributes};
 pub use credential::{Credential, CredentialId, EnrolmentToken, TokenHash};

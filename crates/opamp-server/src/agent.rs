@@ -167,6 +167,11 @@ impl<H: Handler> Agent<H> {
         self.update(|live| live.session.offer_packages(offer));
     }
 
+    /// Sends the packages again: see [`ServerSession::retry_packages`].
+    pub fn retry_packages(&self) {
+        self.update(|live| live.session.retry_packages());
+    }
+
     /// Announces the server's custom capabilities to this agent.
     pub fn set_custom_capabilities(&self, capabilities: Vec<String>) {
         self.update(|live| live.session.set_custom_capabilities(capabilities));

@@ -2,7 +2,8 @@
 //!
 //! Implement [`Handler`] to say who may connect and to hear what agents report, then mount
 //! [`Server::service`] in any tower or axum application, or let [`Server::serve`] listen by itself. This crate
-//! knows nothing of storage or of what an operator wants; it is told with [`Agent::offer_config`].
+//! knows nothing of storage or of what an operator wants; it is told with [`Agent::offer_config`],
+//! [`Agent::offer_connection_settings`] and [`Agent::offer_packages`].
 //!
 //! ```no_run
 #![doc = include_str!("../examples/minimal_server.rs")]
@@ -18,6 +19,7 @@ mod budget;
 mod carried;
 mod clock;
 mod exchange;
+mod fallback;
 mod gzip;
 pub mod handler;
 mod http;
@@ -35,6 +37,7 @@ mod websocket;
 
 pub use agent::{Agent, CloseReason, Disconnect, Peer};
 pub use agents::Agents;
+pub use fallback::FallbackBody;
 pub use handler::{ConnectRequest, Direction, Handler, Overload, Refusal, Rejection, StatusReport};
 pub use listener::TlsSource;
 pub use opamp_proto;

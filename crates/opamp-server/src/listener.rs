@@ -1,5 +1,6 @@
 //! Sockets and TLS: accepts connections and serves HTTP/1.1 on each until it ends or becomes a WebSocket.
 
+use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -9,6 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -125,8 +128,20 @@ where
     let answer = service_fn(move |mut request: hyper::Request<Incoming>| {
         note.store(clock.now().0.max(1), Ordering::Relaxed);
         request.extensions_mut().insert(peer.clone());
-        let service = service.clone();
-        async move { Ok::<_, std::convert::Infallible>(service.answer(request).await) }
+        let Some(fallback) = service.fallback(request.uri().path()) else {
+            let response = service.clone().answer(request);
+            return response.map(|response| Ok::<_, Infallible>(response.map(Either::Left))).left_future();
+        };
+        // A download that makes progress is not idle, however long it takes.
+        let note = note.clone();
+        let touch = move |frame| {
+            note.store(clock.now().0.max(1), Ordering::Relaxed);
+            frame
+        };
+        let response = (fallback.respond)(request.into_parts().0);
+        response
+            .map(|response| Ok(response.map(|body| Either::Right(body.map_frame(touch).boxed_unsync()))))
+            .right_future()
     });
     let connection = http1::Builder::new()
         .max_buf_size(64 * 1024)

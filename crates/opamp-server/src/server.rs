@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use opamp_proto::InstanceUid;
@@ -18,6 +18,7 @@ use crate::agents::Agents;
 use crate::budget::Budget;
 use crate::carried::Carried;
 use crate::clock::Clock;
+use crate::fallback::{Fallback, FallbackBody};
 use crate::handler::Handler;
 use crate::listener::{self, TlsSource};
 use crate::outbox::Outbox;
@@ -58,6 +59,7 @@ pub(crate) struct Shared<H: Handler> {
     pub(crate) budget: Arc<Budget>,
     pub(crate) handshakes: Semaphore,
     pub(crate) codec: Codec,
+    pub(crate) fallback: OnceLock<Fallback>,
     sockets: Mutex<HashMap<usize, Weak<Outbox>>>,
     closing: watch::Sender<bool>,
 }
@@ -75,6 +77,7 @@ impl<H: Handler> Server<H> {
             budget: Budget::new(settings.max_in_flight),
             handshakes: Semaphore::new(settings.max_handshakes),
             codec: Codec::new(&settings),
+            fallback: OnceLock::new(),
             sockets: Mutex::default(),
             closing: watch::Sender::new(false),
             settings,
@@ -85,6 +88,21 @@ impl<H: Handler> Server<H> {
     /// The endpoint as a tower service, for any path of any application.
     pub fn service(&self) -> OpampService<H> {
         OpampService::mounted(self.shared.clone())
+    }
+
+    /// Lets [`Self::serve`] pass requests whose path starts with `prefix` to `respond`, for example to serve package
+    /// files on the OpAMP port. [`Handler::authenticate`] is not called for them. Only the first call has an effect.
+    pub fn set_fallback<F>(
+        &self,
+        prefix: impl Into<String>,
+        respond: impl Fn(http::request::Parts) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = http::Response<FallbackBody>> + Send + 'static,
+    {
+        self.shared.fallback.get_or_init(|| Fallback {
+            prefix: prefix.into(),
+            respond: Box::new(move |request| Box::pin(respond(request))),
+        });
     }
 
     /// Accepts connections until `shutdown` resolves. Connections that are open then stay so: see

@@ -51,6 +51,11 @@ impl<H: Handler> OpampService<H> {
         Self { shared, check_path: true }
     }
 
+    /// The application's handler for a path, if it has one.
+    pub(crate) fn fallback(&self, path: &str) -> Option<&crate::fallback::Fallback> {
+        self.shared.fallback.get().filter(|fallback| path.starts_with(&fallback.prefix))
+    }
+
     /// Answers one request.
     pub(crate) async fn answer<B>(self, request: Request<B>) -> Response<Full<Bytes>>
     where

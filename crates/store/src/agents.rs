@@ -23,6 +23,7 @@ mod report;
 mod row;
 mod search;
 mod select;
+mod slots;
 mod statements;
 pub mod write;
 

@@ -2,7 +2,7 @@
 //! a decision is written whole, in one transaction, or not at all.
 
 use model::assignment::{Fault, FaultKind};
-use model::{Assignment, AssignmentId, ConfigId, Grant, RevisionId, Selector, UnixMillis};
+use model::{Assignment, AssignmentId, ConfigId, Grant, RevisionId, Selector, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
 use rusqlite::{Connection, OptionalExtension, Row};
 
@@ -48,7 +48,7 @@ pub struct Override {
 const COLUMNS: &str =
     "id, config_id, selector, priority, state, settled_revision, target_revision, batch_percent,
     batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version,
-    coalesce(rollout_percent, batch_percent)";
+    coalesce(rollout_percent, batch_percent), (SELECT kind FROM config c WHERE c.id = config_id)";
 
 impl Store {
     /// All assignments, the oldest first.
@@ -271,6 +271,8 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
     Ok(Assignment {
         id: AssignmentId(row.get(0)?),
         config: ConfigId(row.get(1)?),
+        slot: Slot::of(&row.get::<_, String>(18)?, ConfigId(row.get(1)?))
+            .ok_or(StoreError::Corrupt("kind of a resource"))?,
         selector: Selector::parse(&selector).map_err(|_| StoreError::Corrupt("selector"))?,
         priority: row.get(3)?,
         state: state.parse().map_err(|_| StoreError::Corrupt("state of an assignment"))?,

@@ -4,7 +4,7 @@
 mod noun;
 mod read;
 
-use model::{ConfigId, RevisionId};
+use model::{ConfigId, RevisionId, Slot};
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::audit::{self, AuditEntry};
@@ -45,14 +45,29 @@ impl Store {
         first: NewRevision,
         entry: AuditEntry,
     ) -> Result<ConfigRow, StoreError> {
-        let (name, description) = (name.into(), description.into());
+        self.create_resource((name.into(), Slot::Config), description.into(), first, entry).await
+    }
+
+    /// All connection profiles, by name.
+    pub async fn connection_profiles(&self) -> Result<Vec<ConfigRow>, StoreError> {
+        self.read(|reader| read::connection_profiles(&reader.conn)).await
+    }
+
+    /// Like [`Self::create_config`], for a configuration or a connection profile.
+    pub async fn create_resource(
+        &self,
+        (name, slot): (String, Slot),
+        description: String,
+        first: NewRevision,
+        entry: AuditEntry,
+    ) -> Result<ConfigRow, StoreError> {
         self.write(Durability::Durable, 1 + first.files.len(), move |db| {
             let id = db
                 .conn
                 .query_row(
-                    "INSERT INTO config (name, description, created_at, version) VALUES (?1, ?2, ?3, 1)
+                    "INSERT INTO config (name, description, created_at, version, kind) VALUES (?1, ?2, ?3, 1, ?4)
                      ON CONFLICT DO NOTHING RETURNING id",
-                    (&name, &description, first.created_at.0),
+                    (&name, &description, first.created_at.0, slot.kind()),
                     |row| row.get::<_, i64>(0),
                 )
                 .optional()?

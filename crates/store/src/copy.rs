@@ -84,7 +84,9 @@ impl DatabaseCopy {
             if conn.query_row(is_there, [table], |row| row.get::<_, i64>(0))? == 0 {
                 return Ok(0);
             }
-            let count = format!("SELECT count(*) FROM {table}");
+            // Packages and connection profiles share the table of configurations.
+            let only = if table == "config" { "WHERE name NOT LIKE '%/%'" } else { "" };
+            let count = format!("SELECT count(*) FROM {table} {only}");
             Ok(u64::try_from(conn.query_row(&count, [], |row| row.get::<_, i64>(0))?).unwrap_or(0))
         };
         let counted = || -> Result<Counts, StoreError> {
@@ -97,6 +99,15 @@ impl DatabaseCopy {
             })
         };
         counted().map_err(|error| error.of(&self.path))
+    }
+
+    /// The SHA-256 of every file in the blob store that the database refers to.
+    pub fn file_blobs(&self) -> Result<std::collections::BTreeSet<String>, StoreError> {
+        const FIRST_SCHEMA: u32 = 9;
+        if self.schema() < FIRST_SCHEMA {
+            return Ok(Default::default());
+        }
+        crate::packages::file_blobs(&self.look()?).map_err(|error| error.of(&self.path))
     }
 
     /// Reads every page; what is wrong, in SQLite's words.

@@ -106,6 +106,7 @@ impl Store {
                 "UPDATE credential SET revoked_at = ?2 WHERE id = ?1 AND revoked_at IS NULL",
                 (id.0, entry.at.0),
             )?;
+            crate::token_rotations::end(db.conn, id)?;
             let found =
                 db.conn.query_row(&format!("{SELECT} WHERE c.id = ?1"), [id.0], from_row).optional()?;
             if let (Some(credential), 1..) = (&found, changed) {

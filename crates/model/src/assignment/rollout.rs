@@ -191,6 +191,13 @@ impl Rollout {
         }
     }
 
+    /// An agent reported progress with a download, so its time to answer starts again.
+    pub fn progressed(&mut self, uid: InstanceUid, now: UnixMillis) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.since = now;
+        }
+    }
+
     /// How long an agent has for its answer.
     pub fn patience(&self, uid: InstanceUid) -> Duration {
         self.released.get(&uid).map_or(ANSWER_WITHIN, |released| released.patience)

@@ -279,6 +279,14 @@ impl<T: Hashed> Slot<T> {
         Some((&offering.offer, offering.state))
     }
 
+    /// Forgets the agent's answer and earlier attempts, so that the offer is due again.
+    pub(super) fn reset(&mut self) {
+        self.reported = None;
+        if let Some(offering) = &mut self.offering {
+            offering.state = OfferState::Due;
+        }
+    }
+
     pub(super) fn was_sent(&self) -> bool {
         self.offering.as_ref().is_some_and(|offering| offering.sent_at.is_some())
     }

@@ -76,6 +76,10 @@ fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreEr
     }
     match db.statements.binding_of(first.uid)? {
         Some(binding) if binding.credential == *credential => Ok(EnrolOutcome::Known),
+        Some(binding) if crate::token_rotations::links(db.conn, binding.credential, *credential)? => {
+            db.statements.rebind.get()?.execute((first.uid.as_bytes(), credential.0, now.0))?;
+            Ok(EnrolOutcome::Rebound { from: binding.credential })
+        }
         Some(binding) if !binding.revoked => {
             Ok(EnrolOutcome::BoundToOther { credential: binding.credential })
         }

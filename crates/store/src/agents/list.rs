@@ -227,15 +227,14 @@ impl Condition {
 
     /// What is asked for of an agent's configuration. No row says that nothing is assigned.
     fn about_config(&mut self, query: &AgentQuery) {
+        let table = super::slots::table(query.slot);
         match query.config_state {
             None => {}
             Some(ConfigState::Unmanaged) => {
-                self.and("a.id NOT IN (SELECT agent_id FROM agent_config WHERE state <> 0)");
+                self.and(&format!("a.id NOT IN (SELECT agent_id FROM {table} s WHERE state <> 0)"));
             }
-            Some(state) => self.and(&format!(
-                "a.id IN (SELECT agent_id FROM agent_config WHERE state = {})",
-                state.number()
-            )),
+            Some(state) => self
+                .and(&format!("a.id IN (SELECT agent_id FROM {table} s WHERE state = {})", state.number())),
         }
         if let Some(name) = &query.config {
             let name = self.bind(Value::Text(name.clone()));
@@ -244,13 +243,13 @@ impl Condition {
             ));
         }
         if query.waiting {
-            self.and(
-                "a.id IN (SELECT agent_id FROM agent_config WHERE state = 0 AND assignment_id IS NOT NULL)",
-            );
+            self.and(&format!(
+                "a.id IN (SELECT agent_id FROM {table} s WHERE state = 0 AND assignment_id IS NOT NULL)"
+            ));
         }
         if let Some(id) = query.assignment {
             let id = self.bind(Value::Integer(id.0));
-            self.and(&format!("a.id IN (SELECT agent_id FROM agent_config WHERE assignment_id = {id})"));
+            self.and(&format!("a.id IN (SELECT agent_id FROM {table} s WHERE assignment_id = {id})"));
         }
     }
 

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use model::{AssignmentId, ConfigState, Place, RevisionId};
+use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
 use opamp_proto::InstanceUid;
 use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::value::{signed, unsigned};
-use crate::writer::{Db, Durability};
+use crate::writer::Db;
 
 /// How many agents of an assignment are alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,9 @@ impl Store {
                 "SELECT c.assignment_id, c.state, c.revision_id,
                      a.owner_epoch = ?1 AND a.disconnected_at IS NULL AS connected, count(*),
                      count(CASE WHEN a.healthy = 0 THEN 1 END)
-                 FROM agent_config c JOIN agent a ON a.id = c.agent_id
+                 FROM (SELECT agent_id, assignment_id, state, revision_id FROM agent_config
+                       UNION ALL SELECT agent_id, assignment_id, state, revision_id FROM agent_slot) c
+                 JOIN agent a ON a.id = c.agent_id
                  WHERE c.assignment_id IS NOT NULL AND a.replaced_by IS NULL
                  GROUP BY c.assignment_id, c.state, c.revision_id, connected",
             )?;
@@ -57,13 +59,8 @@ impl Store {
     }
 
     /// Notes what was decided about agents. Agents that are not known are passed over.
-    pub async fn place_agents(&self, mut places: Vec<(InstanceUid, Place)>) -> Result<(), StoreError> {
-        // Neighbours share pages.
-        places.sort_unstable_by_key(|(uid, _)| *uid);
-        self.write(Durability::Behind, places.len(), move |db| {
-            places.iter().try_for_each(|(uid, place)| put_place(db, *uid, place))
-        })
-        .await
+    pub async fn place_agents(&self, places: Vec<(InstanceUid, Place)>) -> Result<(), StoreError> {
+        self.place_slots(places.into_iter().map(|(uid, place)| (uid, Slot::Config, place)).collect()).await
     }
 
     /// How many agents are in each state; those about which nothing was decided are unmanaged. Replaced agents do
@@ -115,7 +112,16 @@ impl Store {
         &self,
         uids: Vec<InstanceUid>,
     ) -> Result<HashMap<InstanceUid, Place>, StoreError> {
-        self.read(move |reader| places(&reader.conn, &uids)).await
+        self.slot_places(Slot::Config, uids).await
+    }
+
+    /// The state of several agents in one slot.
+    pub async fn slot_places(
+        &self,
+        slot: Slot,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, Place>, StoreError> {
+        self.read(move |reader| places(&reader.conn, slot, &uids)).await
     }
 
     /// What several agents are called; one that is forgotten is missing.
@@ -152,7 +158,7 @@ pub struct AgentName {
 
 /// Writes a place where it differs, and only into the indexes whose columns do: a fleet that gets another revision of its
 /// configuration is in sync before and after, and that is one statement.
-fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Result<(), StoreError> {
+pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Result<(), StoreError> {
     let (assignment, revision) = (new.assignment.map(|id| id.0), new.revision.map(|id| id.0));
     let (state, reason) = (new.state.number(), &new.reason);
     if revision.is_some() {
@@ -183,11 +189,16 @@ fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Result<(), Store
     Ok(())
 }
 
-fn places(conn: &Connection, uids: &[InstanceUid]) -> Result<HashMap<InstanceUid, Place>, StoreError> {
-    let mut statement = conn.prepare_cached(
+fn places(
+    conn: &Connection,
+    slot: Slot,
+    uids: &[InstanceUid],
+) -> Result<HashMap<InstanceUid, Place>, StoreError> {
+    let mut statement = conn.prepare_cached(&format!(
         "SELECT c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
-         JOIN agent_config c ON c.agent_id = a.id WHERE a.uid = ?1",
-    )?;
+         JOIN {} c ON c.agent_id = a.id WHERE a.uid = ?1",
+        super::slots::table(slot)
+    ))?;
     let mut found = HashMap::with_capacity(uids.len());
     for uid in uids {
         if let Some(place) = statement.query_row([uid.as_bytes()], |row| place(row, 0)).optional()? {

@@ -1,13 +1,13 @@
 //! How many agents each assignment matches, and how many of them it loses to a stronger one.
 
-use model::{AssignmentId, Selector};
-use opamp_proto::wire::AgentCapabilities as Bit;
+use model::{AssignmentId, Selector, Slot};
+use opamp_proto::AgentCapabilities;
 use rusqlite::Connection;
 
 use super::select::Selected;
 use crate::error::StoreError;
 use crate::store::Store;
-use crate::value::signed;
+use crate::value::{signed, unsigned};
 
 /// The agents that an assignment's selector matches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -39,11 +39,12 @@ impl Store {
     /// millisecond for each hundred thousand agents that are matched.
     pub async fn match_counts(
         &self,
+        slot: Slot,
         assignments: Vec<(AssignmentId, Selector)>,
     ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
         self.read(move |reader| {
             let transaction = reader.conn.unchecked_transaction()?;
-            let mut rows = rows(&transaction, reader.epoch)?;
+            let mut rows = rows(&transaction, slot, reader.epoch)?;
             assignments
                 .iter()
                 .map(|(id, selector)| Ok((*id, claim(&Selected::of(&transaction, selector)?, &mut rows))))
@@ -54,19 +55,20 @@ impl Store {
 }
 
 /// Every row number up to the last agent's.
-fn rows(conn: &Connection, epoch: u64) -> Result<Vec<Row>, StoreError> {
+fn rows(conn: &Connection, slot: Slot, epoch: u64) -> Result<Vec<Row>, StoreError> {
     let mut statement = conn.prepare_cached(
-        "SELECT id, (capabilities & ?1) <> 0, owner_epoch = ?2 AND disconnected_at IS NULL
-         FROM agent WHERE replaced_by IS NULL AND uid NOT IN (SELECT uid FROM agent_override)",
+        "SELECT id, capabilities, owner_epoch = ?2 AND disconnected_at IS NULL
+         FROM agent WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))",
     )?;
-    let mut found = statement.query([Bit::AcceptsRemoteConfig as i64, signed(epoch)])?;
+    let mut found = statement.query((slot != Slot::Config, signed(epoch)))?;
     let mut rows = Vec::new();
     while let Some(row) = found.next()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);
         if rows.len() <= at {
             rows.resize(at + 1, Row::Nobody);
         }
-        rows[at] = Row::Free { capable: row.get(1)?, connected: row.get(2)? };
+        let capable = slot.accepted_by(AgentCapabilities::from_bits(unsigned(row.get(1)?)));
+        rows[at] = Row::Free { capable, connected: row.get(2)? };
     }
     Ok(rows)
 }

@@ -3,8 +3,7 @@
 
 use std::collections::HashSet;
 
-use model::{AssignmentId, Place, RevisionId, Selector};
-use opamp_proto::wire::AgentCapabilities as Bit;
+use model::{AssignmentId, Place, RevisionId, Selector, Slot};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 
 use super::placing::place;
@@ -17,6 +16,8 @@ use crate::value::{self, unsigned};
 /// A question for a preview.
 #[derive(Debug, Clone)]
 pub struct PreviewQuery {
+    /// The slot that the assignment would fill.
+    pub slot: Slot,
     /// To whom the assignment would apply.
     pub selector: Selector,
     /// The assignments that win over it, the strongest first.
@@ -99,14 +100,15 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
         .iter()
         .map(|(id, selector)| Ok((*id, Selected::of(&transaction, selector)?)))
         .collect::<Result<Vec<_>, StoreError>>()?;
-    let pinned = pinned(reader)?;
+    let pinned = if query.slot == Slot::Config { pinned(reader)? } else { HashSet::new() };
+    let table = super::slots::table(query.slot);
     let limit = query.limit.clamp(1, 500) as usize;
     let mut found = Preview::default();
     let mut named: Vec<(PreviewOutcome, i64)> = Vec::new();
-    let mut statement = transaction.prepare_cached(
+    let mut statement = transaction.prepare_cached(&format!(
         "SELECT a.id, a.owner_epoch, a.disconnected_at, a.capabilities, c.revision_id
-         FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id WHERE a.replaced_by IS NULL",
-    )?;
+         FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.replaced_by IS NULL"
+    ))?;
     let mut rows = statement.query([])?;
     while let Some(row) = rows.next()? {
         let id = row.get(0)?;
@@ -122,7 +124,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
             PreviewOutcome::Overridden
         } else if let Some((id, _)) = stronger.iter().find(|(_, selected)| selected.contains(id)) {
             PreviewOutcome::Outranked(*id)
-        } else if !capabilities.has(Bit::AcceptsRemoteConfig) {
+        } else if !query.slot.accepted_by(capabilities) {
             PreviewOutcome::NotConfigurable
         } else if has.is_some() && has == query.revision {
             PreviewOutcome::Has
@@ -136,8 +138,10 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     }
     named.sort_unstable();
     named.truncate(limit);
-    found.agents =
-        named.into_iter().map(|(outcome, id)| agent(reader, id, outcome)).collect::<Result<_, _>>()?;
+    found.agents = named
+        .into_iter()
+        .map(|(outcome, id)| agent(reader, &table, id, outcome))
+        .collect::<Result<_, _>>()?;
     Ok(found)
 }
 
@@ -171,12 +175,12 @@ fn pinned(reader: &Reader) -> Result<HashSet<i64>, StoreError> {
     Ok(ids.collect::<Result<_, _>>()?)
 }
 
-fn agent(reader: &Reader, id: i64, outcome: PreviewOutcome) -> Result<PreviewAgent, StoreError> {
-    let mut statement = reader.conn.prepare_cached(
+fn agent(reader: &Reader, table: &str, id: i64, outcome: PreviewOutcome) -> Result<PreviewAgent, StoreError> {
+    let mut statement = reader.conn.prepare_cached(&format!(
         "SELECT c.state, c.assignment_id, c.revision_id, c.reason, a.uid, a.name, a.host, a.owner_epoch,
              a.disconnected_at IS NULL, a.capabilities
-         FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id WHERE a.id = ?1",
-    )?;
+         FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.id = ?1"
+    ))?;
     let row = statement.query_row([id], |row| {
         let now = row.get::<_, Option<u8>>(0)?.map(|_| place(row, 0)).transpose()?;
         let uid = row.get::<_, Vec<u8>>(4)?;

@@ -1,6 +1,6 @@
 //! What a list of agents can be asked for. How it becomes SQL: `list`.
 
-use model::{AgentSummary, AssignmentId, ConfigState, ConnectionState, Selector};
+use model::{AgentSummary, AssignmentId, ConfigState, ConnectionState, Selector, Slot};
 
 use super::cursor::Cursor;
 
@@ -15,6 +15,8 @@ pub struct AgentQuery {
     pub state: Option<ConnectionState>,
     /// Only agents of this health.
     pub health: Option<HealthFilter>,
+    /// The slot that `config_state`, `assignment` and `waiting` refer to.
+    pub slot: Slot,
     /// Only agents whose configuration is in this state.
     pub config_state: Option<ConfigState>,
     /// Only agents that are to run a revision of the configuration of this name.
@@ -46,6 +48,7 @@ impl Default for AgentQuery {
             text: None,
             state: None,
             health: None,
+            slot: Slot::Config,
             config_state: None,
             config: None,
             assignment: None,

@@ -1,6 +1,6 @@
 //! What the store knows of configurations, and what can become of a change.
 
-use model::{ConfigId, RevisionId, UnixMillis};
+use model::{ConfigId, RevisionId, Slot, UnixMillis};
 
 use crate::version::Expected;
 
@@ -9,6 +9,8 @@ use crate::version::Expected;
 pub struct ConfigRow {
     /// Its number.
     pub id: ConfigId,
+    /// The slot that its assignments fill.
+    pub slot: Slot,
     /// Its name; unique.
     pub name: String,
     /// What it is for.

@@ -1,6 +1,6 @@
 //! Rows of configurations and revisions.
 
-use model::{ConfigId, RevisionId};
+use model::{ConfigId, RevisionId, Slot};
 use rusqlite::{Connection, OptionalExtension, Row};
 
 use super::noun::{ConfigPage, ConfigRow, HistoryRow, RevisionRow, StoredFile};
@@ -10,7 +10,7 @@ use crate::value::{self, unsigned};
 const SELECT_CONFIG: &str = "SELECT c.id, c.name, c.description, c.created_at, c.version,
     (SELECT count(*) FROM assignment a WHERE a.config_id = c.id),
     (SELECT count(*) FROM agent_config g WHERE g.config_id = c.id),
-    r.id, r.config_id, r.number, r.author, r.message, r.created_at, r.hash
+    r.id, r.config_id, r.number, r.author, r.message, r.created_at, r.hash, c.kind
     FROM config c JOIN config_revision r ON r.config_id = c.id
         AND r.number = (SELECT max(number) FROM config_revision WHERE config_id = c.id)";
 
@@ -23,7 +23,7 @@ pub(super) fn page(
     limit: u32,
 ) -> Result<ConfigPage, StoreError> {
     let pattern = text.map(crate::value::like_pattern);
-    let matching = "(?1 IS NULL OR c.name LIKE ?1 ESCAPE '\\' OR c.description LIKE ?1 ESCAPE '\\')";
+    let matching = "c.kind = 'config' AND (?1 IS NULL OR c.name LIKE ?1 ESCAPE '\\' OR c.description LIKE ?1 ESCAPE '\\')";
     let sql =
         format!("{SELECT_CONFIG} WHERE {matching} AND (?2 IS NULL OR c.name > ?2) ORDER BY c.name LIMIT ?3");
     let mut statement = conn.prepare_cached(&sql)?;
@@ -43,9 +43,16 @@ pub(super) fn config(conn: &Connection, name: &str) -> Result<Option<ConfigRow>,
     Ok(statement.query_row([name], config_row).optional()?)
 }
 
+pub(super) fn connection_profiles(conn: &Connection) -> Result<Vec<ConfigRow>, StoreError> {
+    let sql = format!("{SELECT_CONFIG} WHERE c.kind NOT IN ('config', 'package') ORDER BY c.name");
+    Ok(conn.prepare_cached(&sql)?.query_map([], config_row)?.collect::<Result<_, _>>()?)
+}
+
 fn config_row(row: &Row<'_>) -> rusqlite::Result<ConfigRow> {
     Ok(ConfigRow {
         id: ConfigId(row.get(0)?),
+        slot: Slot::of(&row.get::<_, String>(14)?, ConfigId(row.get(0)?))
+            .ok_or(rusqlite::types::FromSqlError::InvalidType)?,
         name: row.get(1)?,
         description: row.get(2)?,
         created_at: value::millis(row, 3)?,

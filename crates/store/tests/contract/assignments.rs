@@ -30,6 +30,7 @@ fn new(config: &ConfigRow) -> Assignment {
         batch_percent: 10,
         batch_size: 3,
         rollout_percent: 25,
+        slot: model::Slot::Config,
         batches: 0,
         pause: None,
         created_by: "ada".into(),
@@ -216,6 +217,7 @@ async fn a_preview_says_who_gets_it_and_who_does_not_and_why() {
     let pin = Override { uid: uid(5), revision, created_by: "ada".into(), created_at: NOW };
     world.store.set_override(pin, entry()).await.unwrap();
     let query = PreviewQuery {
+        slot: model::Slot::Config,
         selector: Selector::parse("env=prod").unwrap(),
         stronger: Vec::new(),
         revision: Some(revision),

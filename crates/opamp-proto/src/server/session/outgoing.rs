@@ -71,6 +71,11 @@ impl ServerSession {
         }
     }
 
+    /// Sends the packages again although the agent has acknowledged them, to retry a failed or interrupted installation.
+    pub fn retry_packages(&mut self) {
+        self.outgoing().packages.reset();
+    }
+
     /// The current offer of connection settings and its state.
     pub fn offered_connection_settings(&self) -> Option<(&Arc<ConnectionOffer>, OfferState)> {
         self.outgoing.as_ref()?.connection.offered()

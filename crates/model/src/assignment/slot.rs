@@ -1,0 +1,84 @@
+//! What an assignment delivers. Configurations, packages and connection settings are all named resources with numbered
+//! revisions, so one rollout engine serves them. Assignments compete by priority only within one [`Slot`].
+
+use std::fmt;
+
+use opamp_proto::AgentCapabilities;
+use opamp_proto::wire::AgentCapabilities as Bit;
+
+use super::ConfigId;
+
+/// The prefix of a package's resource name. A configuration's name cannot contain a slash.
+pub const PACKAGE_PREFIX: &str = "package/";
+/// The prefix of a connection profile's resource name.
+pub const CONNECTION_PREFIX: &str = "connection/";
+
+/// A part of an agent that holds one revision at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Slot {
+    /// The remote configuration.
+    Config,
+    /// The settings of the OpAMP connection.
+    Opamp,
+    /// The destinations of the agent's own telemetry.
+    Telemetry,
+    /// The settings of other connections.
+    Other,
+    /// One package.
+    Package(ConfigId),
+}
+
+impl Slot {
+    /// The slot of a resource of this [kind](Self::kind).
+    pub fn of(kind: &str, resource: ConfigId) -> Option<Self> {
+        let all = [Self::Config, Self::Opamp, Self::Telemetry, Self::Other, Self::Package(resource)];
+        all.into_iter().find(|slot| slot.kind() == kind)
+    }
+
+    /// The kind of resource, as the API and the database spell it.
+    pub const fn kind(self) -> &'static str {
+        match self {
+            Self::Config => "config",
+            Self::Opamp => "opamp",
+            Self::Telemetry => "telemetry",
+            Self::Other => "other",
+            Self::Package(_) => "package",
+        }
+    }
+
+    /// Whether an agent with these capabilities accepts offers for the slot.
+    pub const fn accepted_by(self, agent: AgentCapabilities) -> bool {
+        match self {
+            Self::Config => agent.has(Bit::AcceptsRemoteConfig),
+            Self::Opamp => agent.has(Bit::AcceptsOpAmpConnectionSettings),
+            Self::Telemetry => {
+                agent.has(Bit::ReportsOwnMetrics)
+                    || agent.has(Bit::ReportsOwnTraces)
+                    || agent.has(Bit::ReportsOwnLogs)
+            }
+            Self::Other => agent.has(Bit::AcceptsOtherConnectionSettings),
+            Self::Package(_) => agent.has(Bit::AcceptsPackages),
+        }
+    }
+
+    /// Why an agent without the capability gets nothing.
+    pub const fn refusal(self) -> &'static str {
+        match self {
+            Self::Config => "the agent does not accept remote configuration",
+            Self::Opamp => "the agent does not accept OpAMP connection settings",
+            Self::Telemetry => "the agent does not report these signals of its own telemetry",
+            Self::Other => "the agent does not accept other connection settings",
+            Self::Package(_) => "the agent does not accept packages",
+        }
+    }
+}
+
+impl fmt::Display for Slot {
+    /// The slot's key in the database.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Package(id) => write!(f, "package/{}", id.0),
+            other => f.write_str(other.kind()),
+        }
+    }
+}
