@@ -4,6 +4,7 @@
 
 pub mod check;
 pub mod collector;
+pub mod components;
 pub mod diff;
 pub mod document;
 pub mod drift;

@@ -2,7 +2,9 @@
 //! [`trust`]. Every error says whether the server answered, could not be reached or could not be trusted.
 
 mod access;
+mod agent_trust;
 mod assignments;
+mod commands;
 mod configs;
 mod connections;
 mod hosting;

@@ -19,10 +19,12 @@ pub mod label;
 pub mod name;
 pub mod remote_config;
 pub mod replacement;
+pub mod restart;
 pub mod selector;
 pub mod service;
 pub mod state;
 pub mod time;
+pub mod trust;
 pub mod user;
 
 pub use agent::{AgentDetail, AgentFacts, AgentParts, AgentSummary};

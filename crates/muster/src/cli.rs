@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod agent;
+pub(crate) mod certificates;
 pub(crate) mod contexts;
 pub(crate) mod operations;
 
@@ -12,6 +13,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use crate::complete::{Noun, names};
 use crate::logging::LogFormat;
 
+mod agent_commands;
 mod agents;
 mod assignments;
 mod configs;
@@ -21,6 +23,7 @@ mod help;
 mod hosts;
 mod services;
 
+pub(crate) use agent_commands::*;
 pub(crate) use agents::*;
 pub(crate) use assignments::*;
 pub(crate) use configs::*;
@@ -107,6 +110,8 @@ pub(crate) enum Command {
     Views(ViewsArgs),
     /// Manage agent enrolment tokens
     Tokens(TokensArgs),
+    /// Approve agents and manage their certificates and tokens
+    Certificates(certificates::CertificatesArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
     /// Deploy a Compose project

@@ -1,6 +1,7 @@
 //! The operator's commands: each talks to the API of a server, except `admin`, which works on the data itself.
 
 pub(crate) mod agent;
+mod agent_commands;
 mod agents;
 mod api_tokens;
 mod apply;
@@ -8,6 +9,8 @@ mod archive;
 mod assign;
 mod assignments;
 mod audit;
+mod certificates;
+mod components;
 mod config_secrets;
 mod configs;
 mod consent;
@@ -38,6 +41,7 @@ pub(crate) use api_tokens::api_tokens;
 pub(crate) use archive::{backup, restore};
 pub(crate) use assignments::assignments;
 pub(crate) use audit::audit;
+pub(crate) use certificates::certificates;
 pub(crate) use configs::configs;
 pub(crate) use contexts::contexts;
 pub(crate) use doctor::doctor;

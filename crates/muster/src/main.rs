@@ -47,6 +47,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Labels(args) => command::labels(args, global),
         Command::Views(args) => command::views(args, global),
         Command::Tokens(args) => command::tokens(args, global),
+        Command::Certificates(args) => command::certificates(args, global),
         Command::Hosts(args) => command::hosting::hosts(args, global),
         Command::Deploy(args) => command::hosting::deploy(args, global),
         Command::Diff(args) => command::hosting::diff(args, global),

@@ -2,14 +2,18 @@
 //! clients pin; the leaf lives for ninety days, is made anew at each start and never touches a disk.
 
 mod authority;
+mod client;
 mod names;
 mod source;
 pub(crate) mod task;
+mod verify;
 
 pub use authority::Authority;
 pub use authority::CaError;
+pub use client::{ClientAuthority, ClientCertificate, CsrError, csr_public_key};
 pub use names::server_names;
 pub use source::{CertificateFiles, CertificateSource, FilesError};
+pub use verify::BootstrapCas;
 
 use std::net::IpAddr;
 

@@ -2,9 +2,10 @@
 //! are what callers ask; `apply` writes, `list` and `row` read, `forget` removes; `attributes`, `posting` and `select` are
 //! the index behind selectors.
 
-mod apply;
+pub(crate) mod apply;
 mod attributes;
 pub(crate) mod cache;
+pub mod components;
 mod cursor;
 pub mod enrol;
 mod figures;
@@ -25,6 +26,7 @@ mod search;
 mod select;
 mod slots;
 mod statements;
+mod targets;
 pub mod write;
 
 pub use cursor::{Cursor, InvalidCursor};

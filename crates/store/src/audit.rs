@@ -142,6 +142,11 @@ pub(crate) fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> 
 }
 
 impl Store {
+    /// Records an action that changes nothing else in the database. Durable.
+    pub async fn record_action(&self, entry: AuditEntry) -> Result<(), StoreError> {
+        self.write(crate::writer::Durability::Durable, 1, move |db| record(db, &entry)).await
+    }
+
     /// Up to `limit` entries.
     pub async fn audit(
         &self,

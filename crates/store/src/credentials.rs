@@ -23,8 +23,9 @@ pub struct NewCredential {
     pub expires_at: Option<UnixMillis>,
 }
 
+/// Leaves out the placeholder [`crate::trust::NO_TOKEN`].
 const SELECT: &str = "SELECT c.id, c.label, c.created_at, c.expires_at, c.revoked_at, c.last_used_at,
-    (SELECT count(*) FROM agent a WHERE a.credential_id = c.id) FROM credential c";
+    (SELECT count(*) FROM agent a WHERE a.credential_id = c.id) FROM (SELECT * FROM credential WHERE id > 0) c";
 
 impl Store {
     /// Makes a credential; the entry tells what it is, the number is added here. Durable. [`StoreError::Exists`] when its text is taken.

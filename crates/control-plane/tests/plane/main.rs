@@ -37,6 +37,7 @@ mod routes;
 mod settling;
 mod setup;
 mod spread;
+mod trust;
 mod versions;
 mod words;
 mod world;

@@ -94,6 +94,25 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// The same for trust, restarts and custom messages.
+fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    vec![
+        ("GET", "/trust", Viewer, Value::Null),
+        ("PATCH", "/trust/policy", Admin, json!({})),
+        ("POST", "/trust/rules", Admin, json!({ "name": "a", "origin": "token", "selector": "" })),
+        ("DELETE", "/trust/rules/{name}", Admin, Value::Null),
+        ("POST", "/trust/authorities", Admin, Value::Null),
+        ("DELETE", "/trust/authorities/{id}", Admin, Value::Null),
+        ("GET", "/trust/agents", Viewer, Value::Null),
+        ("GET", "/trust/agents/{uid}", Viewer, Value::Null),
+        ("POST", "/trust/decisions", Operator, json!({ "action": "approve", "agents": [UID] })),
+        ("POST", "/restarts", Operator, json!({ "agents": [UID] })),
+        ("GET", "/restarts/{id}", Viewer, Value::Null),
+        ("GET", "/agents/{uid}/custom-messages", Operator, Value::Null),
+        ("POST", "/agents/{uid}/custom-messages", Operator, json!({ "capability": "a.b", "type": "c" })),
+    ]
+}
+
 /// The same for hosts and what runs on them.
 fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     let none = Value::Null;
@@ -135,7 +154,7 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
 
 /// Every operation; the one that ends the session comes last.
 fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
-    hosting().into_iter().chain(table()).collect()
+    hosting().into_iter().chain(trust()).chain(table()).collect()
 }
 
 /// A credential: whose role, whether it is an API token, its text.

@@ -30,6 +30,12 @@ pub(crate) enum AgentsVerb {
     Override(AgentsOverride),
     /// Remove an agent's override so that its assignments apply
     Unset(AgentsUnset),
+    /// Restart agents and wait for the outcome
+    Restart(super::AgentsRestart),
+    /// Send a custom message to an agent
+    Send(super::AgentsSend),
+    /// List recent custom messages to and from an agent
+    CustomMessages(AgentsShow),
 }
 
 /// `muster agents list`.

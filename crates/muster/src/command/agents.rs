@@ -4,7 +4,7 @@ use api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary,
 use api::{Client, ClientError};
 
 use super::configs::known_config;
-use super::{history, labels, reach, runtime};
+use super::{agent_commands, history, labels, reach, runtime};
 use crate::cli::{AgentsArgs, AgentsList, AgentsShow, AgentsVerb, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
@@ -24,6 +24,9 @@ pub(crate) fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
         AgentsVerb::Label(args) => runtime.block_on(labels::label(args, global)),
         AgentsVerb::Override(args) => runtime.block_on(labels::pin(args, global)),
         AgentsVerb::Unset(args) => runtime.block_on(labels::unpin(args, global)),
+        AgentsVerb::Restart(args) => runtime.block_on(agent_commands::restart(args, global)),
+        AgentsVerb::Send(args) => runtime.block_on(agent_commands::send(args, global)),
+        AgentsVerb::CustomMessages(args) => runtime.block_on(agent_commands::custom_messages(args, global)),
     }
 }
 

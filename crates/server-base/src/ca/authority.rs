@@ -15,13 +15,13 @@ const AUTHORITY_DAYS: i64 = 3650;
 /// How long a server's certificate is good.
 const LEAF_DAYS: i64 = 90;
 /// A clock that is behind by less than this still believes a fresh certificate.
-const BACKDATED: Duration = Duration::hours(25);
+pub(super) const BACKDATED: Duration = Duration::hours(25);
 
 /// A certificate authority with its key.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     certificate_pem: String,
-    issuer: Issuer<'static, KeyPair>,
+    pub(super) issuer: Issuer<'static, KeyPair>,
 }
 
 /// Why certificates cannot be made or read.
@@ -50,9 +50,13 @@ impl std::fmt::Debug for Authority {
 impl Authority {
     /// A new authority, and its key in PEM, to be sealed.
     pub fn generate(now: OffsetDateTime) -> Result<(Self, String), CaError> {
+        Self::named("Muster certificate authority", now)
+    }
+
+    pub(super) fn named(common_name: &str, now: OffsetDateTime) -> Result<(Self, String), CaError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params.distinguished_name = name("Muster certificate authority");
+        params.distinguished_name = name(common_name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = now - BACKDATED;
@@ -107,13 +111,13 @@ impl Authority {
     }
 }
 
-fn name(common: &str) -> DistinguishedName {
+pub(super) fn name(common: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
     name
 }
 
-fn serial() -> Result<SerialNumber, CaError> {
+pub(super) fn serial() -> Result<SerialNumber, CaError> {
     let mut bytes = crate::random::bytes::<16>()?;
     // Positive, as RFC 5280 wants it.
     bytes[0] &= 0x7f;

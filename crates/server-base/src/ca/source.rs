@@ -11,11 +11,13 @@ use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 
 use super::authority::{Authority, CaError};
+use super::verify::ProofOfPossession;
 
 /// A certificate of one's own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,9 +112,23 @@ impl CertificateSource {
 
     /// TLS settings that ask this source at each handshake.
     pub fn server_config(&self, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, rustls::Error> {
+        self.config_with(protocols, Arc::new(NoClientAuth))
+    }
+
+    /// Like [`Self::server_config`], and requests a client certificate. The caller must decide whether to trust it.
+    pub fn mutual_config(&self, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+        self.config_with(protocols, Arc::new(ProofOfPossession(algorithms)))
+    }
+
+    fn config_with(
+        &self,
+        protocols: &[&[u8]],
+        clients: Arc<dyn ClientCertVerifier>,
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
+            .with_client_cert_verifier(clients)
             .with_cert_resolver(self.current.clone());
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         Ok(Arc::new(config))

@@ -66,7 +66,7 @@ impl Store {
     }
 }
 
-fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreError> {
+pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreError> {
     let Enrolment { credential, now, first } = enrolment;
     let Some(validity) = validity(db, *credential, *now)? else {
         return Ok(EnrolOutcome::NoCredential);
@@ -105,7 +105,7 @@ fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option
 }
 
 /// The row of a new agent with its first state.
-fn insert(
+pub(crate) fn insert(
     db: &mut Db<'_>,
     credential: CredentialId,
     now: UnixMillis,

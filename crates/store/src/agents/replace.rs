@@ -10,6 +10,7 @@ use super::attributes::index_value;
 use super::posting::{Chunk, IdSet, chunk_of};
 use super::write::Replaced;
 use crate::error::StoreError;
+use crate::trust::is_unapproved;
 use crate::value::{self, unsigned};
 use crate::writer::Db;
 
@@ -73,6 +74,9 @@ pub(super) fn find_predecessor(db: &mut Db<'_>, came: Came) -> Result<Option<Rep
             best = Some((why, old));
         }
     }
+    if best.is_some() && is_unapproved(db.conn, new.uid)? {
+        return Ok(None);
+    }
     best.map(|(_, old)| link(db, &old, &new)).transpose()
 }
 
@@ -86,7 +90,7 @@ pub(super) fn find_successor(db: &mut Db<'_>, id: i64) -> Result<Option<Replaced
         let Some(new) = candidate(db, other)?.filter(|new| !new.disconnected && !new.replaces) else {
             continue;
         };
-        if new.arrival().replaces(&old.departure()).is_some() {
+        if new.arrival().replaces(&old.departure()).is_some() && !is_unapproved(db.conn, new.uid)? {
             return link(db, &old, &new).map(Some);
         }
     }

@@ -141,6 +141,9 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
     let found = statement.query_row([uid.as_bytes()], |row| Ok(detail_of(row, reader.epoch))).optional()?;
     let Some(mut found) = found.transpose()? else { return Ok(None) };
     found.summary.labels = labels::of(&reader.conn, uid)?;
+    if let Some(report) = found.parts.get(Part::AvailableComponents).cloned() {
+        found.parts.set(Part::AvailableComponents, Some(super::components::resolve(&reader.conn, report)?));
+    }
     Ok(Some(found))
 }
 

@@ -175,7 +175,7 @@ impl Statements<'_> {
         Ok(marks.optional()?)
     }
 
-    pub(super) fn binding_of(&mut self, uid: InstanceUid) -> Result<Option<AgentBinding>, StoreError> {
+    pub(crate) fn binding_of(&mut self, uid: InstanceUid) -> Result<Option<AgentBinding>, StoreError> {
         let binding = self.binding.get()?.query_row([uid.as_bytes()], |row| {
             Ok(AgentBinding { credential: value::credential_id(row, 0)?, revoked: row.get(1)? })
         });

@@ -1,0 +1,39 @@
+//! Calls about restarts, custom messages and available components.
+
+use reqwest::Method;
+
+use super::{Client, ClientError, path_part};
+use crate::assignments::PreviewRequest;
+use crate::commands::{AgentRestart, CustomMessage, CustomMessageList, NewAgentRestart, NewCustomMessage};
+use crate::components::CheckedPreview;
+
+impl Client {
+    /// `POST /restarts`.
+    pub async fn restart_agents(&self, new: &NewAgentRestart) -> Result<AgentRestart, ClientError> {
+        self.send(Method::POST, "/restarts", Some(new)).await
+    }
+
+    /// `GET /restarts/{id}`.
+    pub async fn agent_restart(&self, id: &str) -> Result<AgentRestart, ClientError> {
+        self.get(&format!("/restarts/{}", path_part(id))).await
+    }
+
+    /// `POST /agents/{uid}/custom-messages`.
+    pub async fn send_custom_message(
+        &self,
+        uid: &str,
+        message: &NewCustomMessage,
+    ) -> Result<CustomMessage, ClientError> {
+        self.send(Method::POST, &format!("/agents/{}/custom-messages", path_part(uid)), Some(message)).await
+    }
+
+    /// `GET /agents/{uid}/custom-messages`: those after a sequence number.
+    pub async fn custom_messages(&self, uid: &str, after: u64) -> Result<CustomMessageList, ClientError> {
+        self.get(&format!("/agents/{}/custom-messages?after={after}", path_part(uid))).await
+    }
+
+    /// `POST /assignments/preview`, with the component check.
+    pub async fn checked_preview(&self, request: &PreviewRequest) -> Result<CheckedPreview, ClientError> {
+        self.send(Method::POST, "/assignments/preview", Some(request)).await
+    }
+}

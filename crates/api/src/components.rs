@@ -1,0 +1,41 @@
+//! The component check in the preview of an assignment.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::assignments::Preview;
+
+/// Response of `POST /assignments/preview`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CheckedPreview {
+    /// Who would get the revision.
+    #[serde(flatten)]
+    pub preview: Preview,
+    /// Who could not run it.
+    #[serde(default)]
+    pub missing_components: MissingComponents,
+}
+
+/// Agents whose build lacks a component that a Collector configuration declares.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingComponents {
+    /// How many there are.
+    pub total: u64,
+    /// How many agents do not report their components and were not checked.
+    pub unchecked: u64,
+    /// The first agents, up to the preview's limit.
+    pub agents: Vec<AgentMissingComponents>,
+}
+
+/// What one agent lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AgentMissingComponents {
+    /// The agent.
+    pub instance_uid: String,
+    /// `service.name`.
+    pub name: Option<String>,
+    /// `host.name`.
+    pub host: Option<String>,
+    /// Such as `receivers/kafka`.
+    pub components: Vec<String>,
+}

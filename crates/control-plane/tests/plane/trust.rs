@@ -1,0 +1,175 @@
+//! Approvals, per-agent credentials, commands and components, on the wire. This file has the TLS server and polling
+//! agent that the tests share.
+
+mod approval;
+mod commands;
+mod credentials;
+mod csr;
+mod lifecycle;
+
+use std::sync::Arc;
+
+use api::trust::AgentTrust;
+use api::{Client, Trust};
+use control_plane::RawConfig;
+use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer, OpAmpConnectionSettings, ServerToAgent};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use serde_json::{Value, from_value, json};
+use testkit::found;
+use testkit::raw::{Connection, Response};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::world::{World, full, settings, uid};
+
+struct Server {
+    world: World,
+    admin: Client,
+    session: String,
+    bearer: String,
+    dir: tempfile::TempDir,
+}
+
+async fn serve(dir: &tempfile::TempDir) -> (World, Client) {
+    let world = World::with(RawConfig { insecure_http: false, ..settings(dir.path()) }).await;
+    let pin = hex::decode(world.ca_fingerprint.as_ref().unwrap()).unwrap().try_into().unwrap();
+    let client = Client::new(&format!("https://{}", world.console), &Trust::Pinned(pin), None).unwrap();
+    (world, client)
+}
+
+impl Server {
+    /// A server with this policy and a configuration that is assigned to every agent.
+    async fn start(policy: Value) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let (world, client) = serve(&dir).await;
+        let login =
+            json!({ "username": "admin", "password": world.first.admin_password, "want_token": true });
+        let session = client.login(&from_value(login).unwrap()).await.unwrap().token.unwrap();
+        let admin = client.with_token(Some(session.clone()));
+        let body = "receivers: {otlp/a: {}, kafka/b: {}}\n";
+        let config = json!({ "name": "all", "files": [{ "name": "a.yaml", "body": body }] });
+        admin.create_config(&from_value(config).unwrap()).await.unwrap();
+        let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100 });
+        admin.create_assignment(&from_value(assignment).unwrap()).await.unwrap();
+        let server = Self { bearer: world.bearer(), world, admin, session, dir };
+        server.policy(policy).await;
+        server
+    }
+
+    async fn restart(self) -> Self {
+        drop(self.admin);
+        self.world.stop().await;
+        let (world, client) = serve(&self.dir).await;
+        Self { world, admin: client.with_token(Some(self.session.clone())), ..self }
+    }
+
+    async fn policy(&self, change: Value) {
+        self.admin.change_trust_policy(&from_value(change).unwrap()).await.unwrap();
+    }
+
+    async fn decide(&self, action: &str, number: u8) {
+        let decision = from_value(json!({ "action": action, "agents": [uid(number).to_string()] })).unwrap();
+        assert_eq!(self.admin.decide_trust(&decision).await.unwrap().changed, 1, "{action}");
+    }
+
+    async fn when(&self, number: u8, holds: impl Fn(&AgentTrust) -> bool) -> AgentTrust {
+        let uid = uid(number).to_string();
+        found("the agent's record", async || self.admin.agent_trust(&uid).await.ok().filter(&holds)).await
+    }
+
+    /// An agent with the enrolment token.
+    fn agent(&self, number: u8) -> Agent {
+        Agent { authorization: Some(self.bearer.clone()), ..Agent::anonymous(number) }
+    }
+
+    /// Switches an agent to the credential that it is offered, and waits until the server has noticed.
+    async fn register(&self, number: u8, mut agent: Agent) -> Agent {
+        let offer = agent.offer(self).await;
+        let mut agent = agent.with(&offer);
+        assert_eq!(agent.poll(self).await.status, 200);
+        self.when(number, |one| one.credential.is_some() && one.offered.is_none()).await;
+        agent
+    }
+}
+
+#[derive(Clone)]
+struct Agent {
+    /// Sent with every poll. Requests and custom messages in it are sent once.
+    report: AgentToServer,
+    authorization: Option<String>,
+    certificate: Option<Vec<u8>>,
+    key: Vec<u8>,
+}
+
+impl Agent {
+    fn anonymous(number: u8) -> Self {
+        let mut report = full(number);
+        report.capabilities |= Bit::AcceptsRemoteConfig as u64 | Bit::AcceptsOpAmpConnectionSettings as u64;
+        Self { report, authorization: None, certificate: None, key: Vec::new() }
+    }
+
+    /// The same agent with only the offered certificate, or else the offered token.
+    fn with(&self, offer: &OpAmpConnectionSettings) -> Self {
+        let Some(offered) = &offer.certificate else {
+            let headers = &offer.headers.as_ref().unwrap().headers;
+            return Self { authorization: Some(headers[0].value.clone()), ..self.clone() };
+        };
+        let key =
+            if offered.private_key.is_empty() { self.key.clone() } else { offered.private_key.to_vec() };
+        Self { authorization: None, certificate: Some(offered.cert.to_vec()), key, ..self.clone() }
+    }
+
+    async fn connect(&self, server: &Server) -> Connection<TlsStream<TcpStream>> {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(server.dir.path().join("ca.pem")).unwrap()).unwrap();
+        let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        if let Some(pem) = &self.certificate {
+            let key = PrivateKeyDer::from_pem_slice(&self.key).unwrap();
+            let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
+            let pair = CertifiedKey::new(vec![CertificateDer::from_pem_slice(pem).unwrap()], key);
+            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
+        }
+        let stream = TcpStream::connect(server.world.opamp).await.unwrap();
+        stream.set_nodelay(true).unwrap();
+        let name = "127.0.0.1".try_into().unwrap();
+        Connection::over(TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap())
+    }
+
+    fn headers(&self) -> Vec<(&str, &str)> {
+        self.authorization.iter().map(|value| ("authorization", value.as_str())).collect()
+    }
+
+    async fn websocket(&self, server: &Server) -> Connection<TlsStream<TcpStream>> {
+        let mut socket = self.connect(server).await;
+        assert_eq!(socket.upgrade("/v1/opamp", &self.headers()).await.status, 101);
+        socket
+    }
+
+    async fn poll(&mut self, server: &Server) -> Response {
+        let response = self.connect(server).await.exchange(&self.headers(), &self.report).await;
+        self.report.sequence_num += 1;
+        (self.report.connection_settings_request, self.report.custom_message) = (None, None);
+        response
+    }
+
+    async fn ask(&mut self, server: &Server) -> ServerToAgent {
+        let response = self.poll(server).await;
+        assert_eq!(response.status, 200, "{}", response.text());
+        response.message()
+    }
+
+    async fn offer(&mut self, server: &Server) -> OpAmpConnectionSettings {
+        found("an offer", async || self.ask(server).await.connection_settings?.opamp).await
+    }
+
+    async fn gets_nothing(&mut self, server: &Server) {
+        let reply = self.ask(server).await;
+        assert_eq!(
+            (reply.remote_config, reply.connection_settings, reply.packages_available),
+            (None, None, None)
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! Custom messages. The server relays them between agents and the API without interpreting them, and keeps the most
+//! recent ones in memory, in order.
+
+pub(crate) mod routes;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Mutex;
+
+use api::commands::MAX_CUSTOM_DATA;
+use bytes::Bytes;
+use model::UnixMillis;
+use opamp_proto::server::SendError;
+use opamp_proto::{InstanceUid, Part, wire};
+use opamp_server::{Direction, StatusReport};
+use server_base::{clock, lock};
+
+use crate::opamp::LiveAgent;
+
+/// The longest capability or type, in bytes.
+const MAX_NAME: usize = 256;
+const MAX_CAPABILITIES: usize = 64;
+const AGENT_MESSAGES: usize = 100;
+const AGENT_BYTES: usize = 1024 * 1024;
+const TOTAL_BYTES: usize = 32 * 1024 * 1024;
+
+#[derive(Debug, Clone)]
+struct Logged {
+    sequence: u64,
+    at: UnixMillis,
+    direction: Direction,
+    capability: String,
+    kind: String,
+    size: usize,
+    /// `None`: too large to keep.
+    data: Option<Bytes>,
+}
+
+impl Logged {
+    /// Its payload, and an allowance for names and bookkeeping.
+    fn weight(&self) -> usize {
+        1024 + self.data.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    sequence: u64,
+    bytes: usize,
+    by_agent: HashMap<InstanceUid, VecDeque<Logged>>,
+    by_age: BTreeMap<u64, InstanceUid>,
+}
+
+impl Log {
+    fn push(&mut self, uid: InstanceUid, direction: Direction, message: wire::CustomMessage) -> Logged {
+        let wire::CustomMessage { capability, r#type: kind, data } = message;
+        let (at, size) = (clock::now(), data.len());
+        // Derived from the clock, so that a reader's position stays valid when the server restarts.
+        self.sequence = (self.sequence + 1).max(at.0.unsigned_abs() * 1000);
+        let data = (size <= MAX_CUSTOM_DATA).then_some(data);
+        let logged = Logged { sequence: self.sequence, at, direction, capability, kind, size, data };
+        self.bytes += logged.weight();
+        self.by_age.insert(logged.sequence, uid);
+        self.by_agent.entry(uid).or_default().push_back(logged.clone());
+        let is_over = |kept: &VecDeque<Logged>| {
+            kept.len() > AGENT_MESSAGES || kept.iter().map(Logged::weight).sum::<usize>() > AGENT_BYTES
+        };
+        while self.by_agent.get(&uid).is_some_and(is_over) {
+            self.evict(uid);
+        }
+        while self.bytes > TOTAL_BYTES
+            && let Some((_, oldest)) = self.by_age.pop_first()
+        {
+            self.evict(oldest);
+        }
+        logged
+    }
+
+    /// Drops an agent's oldest message.
+    fn evict(&mut self, uid: InstanceUid) {
+        let Some(kept) = self.by_agent.get_mut(&uid) else { return };
+        if let Some(oldest) = kept.pop_front() {
+            self.bytes -= oldest.weight();
+            self.by_age.remove(&oldest.sequence);
+        }
+        if kept.is_empty() {
+            self.by_agent.remove(&uid);
+        }
+    }
+}
+
+/// The recent custom messages of all agents.
+#[derive(Debug, Default)]
+pub(crate) struct CustomMessages(Mutex<Log>);
+
+impl CustomMessages {
+    /// Keeps a message from an approved agent.
+    pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
+        if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME {
+            lock(&self.0).push(agent.instance_uid(), Direction::FromAgent, message);
+        }
+    }
+
+    /// Queues a message under the log's lock, so that no reply is logged before it.
+    fn send(&self, agent: &LiveAgent, message: wire::CustomMessage) -> Result<Logged, SendError> {
+        let mut log = lock(&self.0);
+        agent.send_custom_message(&message)?;
+        Ok(log.push(agent.instance_uid(), Direction::ToAgent, message))
+    }
+
+    fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<Logged> {
+        let log = lock(&self.0);
+        log.by_agent.get(&uid).into_iter().flatten().filter(|one| one.sequence > sequence).cloned().collect()
+    }
+}
+
+/// A relay supports whatever the agent does, so the server announces the agent's own capabilities (CUST-3).
+pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
+    if report.changed().contains(Part::CustomCapabilities)
+        && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
+    {
+        let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME).take(MAX_CAPABILITIES);
+        agent.set_custom_capabilities(names.cloned().collect());
+    }
+}

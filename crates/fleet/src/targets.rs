@@ -1,0 +1,34 @@
+//! The agents that a request names, by instance_uid or by selector.
+
+use std::collections::BTreeSet;
+
+use model::Selector;
+use opamp_proto::InstanceUid;
+use opamp_proto::uid::InvalidUid;
+use server_base::http::problem::ApiError;
+use store::Store;
+use store::trust::TrustRow;
+
+/// Each agent once. `replaced`: a selector also matches agents that were replaced.
+pub(crate) async fn resolve(store: &Store, agents: Option<Vec<String>>, selector: Option<String>, replaced: bool) -> Result<Vec<InstanceUid>, ApiError> {
+    match (agents, selector) {
+        (Some(agents), None) => {
+            let uids: Result<BTreeSet<InstanceUid>, InvalidUid> = agents.iter().map(|text| text.parse()).collect();
+            let uids = uids.map_err(|error| ApiError::parameter("agents", error.to_string()))?;
+            for uid in &uids {
+                known(store, *uid).await?;
+            }
+            Ok(uids.into_iter().collect())
+        }
+        (None, Some(text)) => {
+            let selector = Selector::parse(&text).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
+            Ok(store.target_agents(selector, replaced).await?)
+        }
+        _ => Err(ApiError::parameter("selector", "give exactly one of agents and selector")),
+    }
+}
+
+/// An agent, or 404.
+pub(crate) async fn known(store: &Store, uid: InstanceUid) -> Result<TrustRow, ApiError> {
+    store.agent_trust(uid).await?.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))
+}

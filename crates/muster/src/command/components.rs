@@ -1,0 +1,24 @@
+//! The warning about missing components in the preview of an assignment.
+
+use api::components::MissingComponents;
+
+use super::agent_commands::cell;
+use crate::output::{self, counted, safe};
+
+/// Names the agents whose build cannot run the configuration.
+pub(super) fn warn(missing: &MissingComponents) {
+    if missing.total == 0 {
+        return;
+    }
+    let rows = missing.agents.iter().map(|agent| {
+        vec![
+            cell(&agent.name),
+            cell(&agent.host),
+            safe(&agent.components.join(", ")),
+            agent.instance_uid.clone(),
+        ]
+    });
+    let who = counted(missing.total, "agent lacks", "agents lack");
+    output::warning(&format!("{who} components that this configuration needs:"));
+    output::table(&["name", "host", "missing", "instance_uid"], rows).lines().for_each(output::note);
+}
