@@ -14,7 +14,7 @@ import plane as planes
 import projects
 import resolver as resolvers
 import wire
-from grounds import OneHost, lab, on_each_engine
+from grounds import ENGINES, OneHost, lab, on_each_engine
 from machines import Broken
 from muster import binary
 from world import check, equal, stays, wait_for
@@ -179,17 +179,17 @@ def test_req_3_logs_stream_as_they_are_made(world):
 
 
 def test_a_host_that_leaves_with_its_containers_leaves_only_its_volumes(world):
-    ground = OneHost(world, "28")
+    ground = OneHost(world, ENGINES[-1])
     ground.shop()
     host = ground.host
     said = host.run("muster", "agent", "leave", "--yes", "--remove-containers")[1]
-    check("no host any more" in said and "Volumes that are left" in said, f"it says what it did: {said}")
+    check("no longer a host" in said and "Remaining volumes" in said, f"it says what it did: {said}")
     equal(ground.ours("shop", running=False), [], "containers")
     equal([n["Name"] for n in host.engine.networks() if "muster.network" in (n["Labels"] or {})], [], "networks")
     check("table inet muster" not in host.run("nft", "list", "tables")[1], "no rules are left")
     check("/run/5050" not in host.run("cat", "/proc/mounts")[1], "no file system is left")
     code, said = host.run("muster", "agent", "status", check=False)
-    check(code != 0 and "no host yet" in said, f"it is none: {said}")
+    check(code != 0 and "has not joined yet" in said, f"it is none: {said}")
     ground.foreign.untouched()
 
 
@@ -200,17 +200,17 @@ def test_r43_a_project_is_removed_and_its_volumes_only_when_that_is_said(world, 
     ours = lambda: [v["Name"] for v in ground.host.engine.volumes() if "muster.volume" in (v["Labels"] or {})]
     equal(len(ours()), 1, "volumes of the shop")
     said = ground.plane.must("projects", "rm", "shop", "--yes")
-    check("its volumes stay: data" in said, f"it says what stays: {said}")
+    check("volumes kept: data" in said, f"it says what stays: {said}")
     equal((ground.ours("shop", running=False), len(ours())), ([], 1), "containers and volumes that are left")
     said = ground.plane.must("projects", "rm", "shop", "--volumes", "--yes")
-    check("is removed" in said, f"it says so: {said}")
+    check(" removed" in said, f"it says so: {said}")
     equal(ours(), [], "volumes of the shop")
     equal(ground.plane.table("projects", "list"), [], "projects")
     ground.foreign.untouched()
 
 
 def test_a_newcomer_sees_the_machine_itself_as_a_host(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     ground.load()
     host = ground.host(1)
     host.run("install", binary(), "/usr/local/bin/muster")
@@ -246,7 +246,7 @@ def test_a_newcomer_sees_the_machine_itself_as_a_host(world):
 
 
 def test_the_agent_runs_where_there_is_nothing_but_itself(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     host, plane = ground.host(1), planes.Plane(world, ground)
     token = re.search(r"mst_join_[0-9a-f]+", plane.join_command("bare"))[0]
     # Beside the program there is what says which machine this is, the engine, and what the kernel offers: no libc, no shell, no file.
@@ -265,7 +265,7 @@ def test_the_agent_runs_where_there_is_nothing_but_itself(world):
 
 
 def test_a_machine_without_systemd_and_with_folders_of_its_own_runs_by_the_commands_that_joining_prints(world):
-    ground = lab(world, 1, "28")
+    ground = lab(world, 1, ENGINES[-1])
     host, plane = ground.host(1), planes.Plane(world, ground)
     places = "--identity '/var/my host/agent.json' --data-dir /var/data --run-dir /run/own"
     # systemd runs there; the command is pasted where it is not to be seen.

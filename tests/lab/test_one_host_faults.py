@@ -10,7 +10,7 @@ import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT, join
 from test_one_host import NEEDS
-from world import check, equal, stays, wait_for
+from world import check, equal, full_only, stays, wait_for
 
 WEB, PAGE = projects.WEB_PORT, projects.ADMIN_PORT
 CACHE = "/var/lib/5050/state.cache"
@@ -96,6 +96,7 @@ def test_state_5_killed_agents_engines_and_servers_stop_nothing(world, engine):
     ground.foreign.untouched()
 
 
+@full_only
 def test_an_update_goes_on_through_killed_agents_and_servers(world):
     ground = running(world)
     seed = random.randrange(10**6)
@@ -119,6 +120,7 @@ def test_an_update_goes_on_through_killed_agents_and_servers(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_r29_an_engine_that_is_gone_for_20_seconds_is_no_reason_to_start_anything(world):
     ground = running(world)
     started = {**ground.starts("shop"), **ground.starts("page")}
@@ -147,6 +149,7 @@ def test_h37_r48_flushed_rules_are_back_within_35_seconds(world, engine):
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_3_a_full_disk_stops_nothing_and_is_got_over(world):
     ground = running(world)
     poller = ground.poll(WEB)
@@ -170,6 +173,7 @@ def foreign_cache(ground, other):
     return wait_for("its cache", lambda: other.path(CACHE).exists() and other.path(CACHE).read_bytes(), 30)
 
 
+@full_only
 def test_state_12_a_damaged_or_foreign_cache_is_set_aside_and_never_applied(world):
     ground = running(world, hosts=2)
     host = ground.host
@@ -200,6 +204,7 @@ def test_state_12_a_damaged_or_foreign_cache_is_set_aside_and_never_applied(worl
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_7_state_13_a_restored_control_plane_removes_nothing(world):
     ground = OneHost(world)
     ground.shop()
@@ -246,12 +251,12 @@ def test_state_7_a_project_that_a_restored_control_plane_does_not_know_gets_its_
     for host in ground.hosts:
         plane.must("hosts", "set", host.name, "--adopting=false", "--yes")
     wait_for("the end of what the server does not know", lambda: not ground.ours("kept", running=False, host=there), 60)
-    told = lambda: [text for text in plane.host(there.name)["problems"] if f"the volume {before[0]}, which this server does not know" in text]
+    told = lambda: [text for text in plane.host(there.name)["problems"] if f"the volume {before[0]}, unknown to this server" in text]
     wait_for("the host to say what is left", told, 30)
     diff = lambda: "".join(plane.tool("diff", "--file", plane.files("kept", projects.kept(port=NEW), None))[1:])
-    wait_for("the server to know that nobody writes to it", lambda: "taken over" in diff(), 30)
+    wait_for("the server to know that nobody writes to it", lambda: "adopts the existing volume" in diff(), 30)
     said = plane.deployed("kept", projects.kept(port=NEW))
-    check(f"is {before[0]} of {there.name}, which this server did not know: it is taken over" in said, f"what the plan said: {said}")
+    check(f"adopts the existing volume {before[0]} on {there.name} with its data" in said, f"what the plan said: {said}")
     equal((volumes(there), volumes(elsewhere)), (before, []), "volumes")
     equal(there.run("docker", "exec", container(), "cat", "/data/it")[1].strip(), "precious", "its data")
     wait_for("nothing to be left", lambda: not told(), 30)
@@ -268,12 +273,13 @@ def test_a_machine_that_joins_as_another_host_says_that_its_volumes_are_not_thos
     plane.must("hosts", "rm", ground.host.name, "--force", "--yes")
     ground.host.run("muster", "agent", "leave", "--yes")
     join(plane, ground.host)
-    told = lambda: [text for text in plane.host(ground.host.name)["problems"] if f"began empty beside {volume}" in text]
+    told = lambda: [text for text in plane.host(ground.host.name)["problems"] if f"the data may be in {volume}" in text]
     wait_for("the host to say what lies beside it", told, 60)
     equal(ground.host.run("docker", "exec", container["Id"], "cat", "/data/it")[1].strip(), "precious", "the data of before")
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps_its_volume(world):
     ground = OneHost(world)
     plane = ground.plane
@@ -293,7 +299,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     stays("all runs on, and nothing else", lambda: {**ground.starts("kept"), **ground.starts("new")} == started and found() == "v1", 10)
     told = lambda: [text for text in plane.host(ground.host.name)["problems"] if "volume `muster-kept-data-" in text and "--adopting=false" in text]
     wait_for("the host to say why the old release waits", told, 30)
-    check(any("3 containers are unknown here" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
+    check(any("3 unknown containers" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
     # The address block of what it does not know is not given to something else.
     plane.deployed("later", projects.page("v2", "later", LATER))
     equal(ground.page(LATER), "v2", "a project that is new to both")
@@ -351,6 +357,7 @@ def test_r28_without_the_control_plane_what_stopped_is_started_again(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_9_what_the_engine_tells_is_acted_on_at_once_and_what_nobody_tells_within_30_seconds(world):
     ground = running(world)
     for _ in range(3):  # each could come to light by a look that was due anyway

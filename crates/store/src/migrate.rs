@@ -20,6 +20,11 @@ const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0006_changes_of_revisions.sql"),
     include_str!("../migrations/0007_config_secrets.sql"),
     include_str!("../migrations/0008_blobs.sql"),
+    include_str!("../migrations/0009_offers.sql"),
+    include_str!("../migrations/0010_certificates.sql"),
+    include_str!("../migrations/0011_mesh.sql"),
+    include_str!("../migrations/0012_ingress.sql"),
+    include_str!("../migrations/0013_failover.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.
@@ -46,7 +51,7 @@ pub(crate) fn check_ours(conn: &Connection, path: &Path) -> Result<(), StoreErro
     if id == APPLICATION_ID || (id == 0 && tables == 0) {
         return Ok(());
     }
-    Err(not_ours("it belongs to another program".to_owned()))
+    Err(not_ours("it belongs to another application".to_owned()))
 }
 
 pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> Result<(), StoreError> {
@@ -87,7 +92,7 @@ pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> 
             found,
             supported: supported(),
             written_by,
-            backup: if backup.is_empty() { "there is none".to_owned() } else { backup },
+            backup: if backup.is_empty() { "none available".to_owned() } else { backup },
         }),
         Some((found, ..)) => Ok(found),
     }
