@@ -17,7 +17,6 @@ pub struct PackageList {
 
 /// A package with its versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = StoredPackage)]
 pub struct Package {
     /// The name that agents see.
     pub name: String,

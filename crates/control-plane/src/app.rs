@@ -75,6 +75,8 @@ impl App {
             write_behind: config.write_behind,
             agent_expiry: config.agent_expiry,
             rollout_patience: config.rollout_patience,
+            blobs: server_base::blobs::files::FileBlobs::open(&config.data_dir),
+            public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;
         let hosting = hosting::Runtime::load(

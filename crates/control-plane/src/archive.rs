@@ -1,4 +1,4 @@
-//! Back-ups: one file with the database and the authority's certificate, and a manifest with their checksums. A
+//! Back-ups: one file with the database, the CA certificate and the file blobs, and a manifest with their checksums. A
 //! compressed tar, so that it can be looked into with other tools. The master key is not in it: who finds a back-up
 //! must not be able to open the secrets in it.
 
@@ -6,6 +6,7 @@ mod make;
 mod restore;
 
 use serde::{Deserialize, Serialize};
+use server_base::blobs::files;
 
 pub use make::{Made, backup};
 pub use restore::{Restored, restore};
@@ -14,8 +15,8 @@ pub use store::Counts;
 /// The first entry.
 const MANIFEST: &str = "manifest.json";
 /// Its longest size in bytes.
-const MAX_MANIFEST: u64 = 64 * 1024;
-/// The files that a back-up of this build can have: nothing else is ever written to a disk from an archive.
+const MAX_MANIFEST: u64 = 16 * 1024 * 1024;
+/// The files that a back-up has besides blobs: nothing else is ever written to a disk from an archive.
 const FILES: [&str; 2] = [crate::config::DATABASE, crate::config::CA_FILE];
 /// The shape of the archive.
 const FORMAT: u32 = 1;
@@ -42,6 +43,13 @@ struct Entry {
     size: u64,
     /// SHA-256, hex.
     sha256: String,
+}
+
+impl Entry {
+    /// Whether it is a file of the blob store, which is named after its content.
+    fn is_blob(&self) -> bool {
+        files::is_digest(&self.sha256) && self.name == format!("{}/{}", files::DIRECTORY, self.sha256)
+    }
 }
 
 /// Why there is no back-up, or nothing was restored. Nothing is left behind of either.

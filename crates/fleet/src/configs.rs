@@ -4,17 +4,21 @@
 //! operators do, `preview` what they ask before, `live` reaches the agents of an assignment. Files and texts are in
 //! the store, what the API says of them in `routes::config_json`.
 //! `secrets` holds the values that offers are filled with, `rejections` the offers that agents could not apply.
+//! The same engine rolls out packages (`catalogue`) and connection settings (`profile`), which `offers` delivers.
 //!
 //! An operator's change is durable before it is in the plan, and in the plan before an agent hears of it.
 
+pub(crate) mod catalogue;
 mod change;
 mod damped;
 mod decide;
 mod failures;
 mod live;
+mod offers;
 mod placed;
 mod plan;
 mod preview;
+mod profile;
 mod rejections;
 mod rollouts;
 pub(crate) mod routes;
@@ -25,7 +29,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use model::assignment::{Damper, Standing};
-use model::{ConfigState, Place};
+use model::{ConfigState, Place, Slot};
 use opamp_proto::InstanceUid;
 use rejections::Rejections;
 use server_base::events::Hub;
@@ -35,6 +39,7 @@ use tokio::sync::Notify;
 
 pub(crate) use change::{ChangeError, NewRollout};
 pub(crate) use failures::{FailureGroup, Failures};
+pub(crate) use offers::Offers;
 pub(crate) use placed::Placed;
 pub(crate) use plan::{Plan, checked};
 pub(crate) use rollouts::Rollouts;
@@ -51,10 +56,12 @@ struct News {
     fault: Option<Box<Place>>,
     /// Whether it reported an effective configuration that was not compared yet.
     reports_anew: bool,
+    /// Whether it reported progress, which extends its time to answer.
+    progressed: bool,
 }
 
 /// The news of agents that have some.
-type AllNews = HashMap<InstanceUid, News>;
+type AllNews = HashMap<(InstanceUid, Slot), News>;
 
 /// What operators want agents to run.
 #[derive(Debug)]
@@ -71,12 +78,18 @@ pub(crate) struct Configs {
     /// Who failed lately.
     pub(crate) failures: Failures,
     rejections: Rejections,
+    offers: offers::Common,
     wake: Notify,
 }
 
 impl Configs {
     /// Reads what operators want.
-    pub(crate) async fn load(store: Store, sealer: Sealer, hub: Arc<Hub>) -> Result<Self, StoreError> {
+    pub(crate) async fn load(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        tls: bool,
+    ) -> Result<Self, StoreError> {
         let plan = Plan::load(&store, sealer).await?;
         let rejections = Rejections::load(&store).await?;
         Ok(Self {
@@ -88,6 +101,7 @@ impl Configs {
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
+            offers: offers::Common::new(tls),
             wake: Notify::new(),
         })
     }
@@ -95,6 +109,24 @@ impl Configs {
     /// What operators want now.
     pub(crate) fn plan(&self) -> Arc<Plan> {
         self.plan.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Takes the change lock, to alter packages, profiles or token rotations in the store.
+    pub(crate) async fn begin_change(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.changing.lock().await
+    }
+
+    /// Ends such a change: rereads packages and token rotations, and updates every agent's offers.
+    pub(crate) async fn reload(
+        &self,
+        server: &opamp_server::Server<crate::opamp::Endpoint>,
+        _change: tokio::sync::MutexGuard<'_, ()>,
+    ) -> Result<(), StoreError> {
+        let mut next = Plan::clone(&self.plan());
+        next.reload(&self.store).await?;
+        self.set_plan(next);
+        Self::decide_all(server).await;
+        Ok(())
     }
 
     /// From now on they want this.
@@ -109,16 +141,17 @@ impl Configs {
 
     /// Notes what is new about an agent. A fault stays until somebody looks, whatever the agent says or does after it,
     /// and so does that it is to be compared.
-    fn note(&self, uid: InstanceUid, mut news: News) {
+    fn note(&self, key: (InstanceUid, Slot), mut news: News) {
         if news.place.state == ConfigState::Failed {
             news.fault = Some(Box::new(news.place.clone()));
         }
-        match self.news().entry(uid) {
+        match self.news().entry(key) {
             Entry::Vacant(free) => drop(free.insert(news)),
             Entry::Occupied(mut known) => {
                 let earlier = known.get_mut();
                 news.fault = news.fault.or_else(|| earlier.fault.take());
                 news.reports_anew |= earlier.reports_anew;
+                news.progressed |= earlier.progressed;
                 *earlier = news;
             }
         }

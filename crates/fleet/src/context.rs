@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
+use server_base::blobs::files::FileBlobs;
 use server_base::http::problem::ApiError;
 
 use crate::agents::Fleet;
@@ -16,6 +17,7 @@ use crate::opamp::Endpoint;
 #[derive(Debug, Clone)]
 pub struct Context {
     pub(crate) base: server_base::Context,
+    pub(crate) blobs: FileBlobs,
     pub(crate) fleet: Arc<Fleet>,
     pub(crate) server: Server<Endpoint>,
     pub(crate) credentials: Arc<Credentials>,

@@ -3,10 +3,12 @@
 
 mod agents;
 mod configs;
+mod connections;
 mod context;
 mod enrolment;
 pub mod metrics;
 mod opamp;
+mod packages;
 mod runtime;
 
 use utoipa_axum::router::OpenApiRouter;
@@ -19,5 +21,7 @@ pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .merge(agents::routes::router())
         .merge(configs::routes::router())
+        .merge(connections::routes::router())
+        .merge(packages::routes::router())
         .merge(enrolment::routes::router())
 }

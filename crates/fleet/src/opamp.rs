@@ -2,6 +2,7 @@
 //! is `opamp-server`'s; reading the fleet is `agents`'.
 
 mod endpoint;
+mod origin;
 mod outgoing;
 pub(crate) mod scrub;
 mod state;
@@ -10,5 +11,6 @@ mod write_behind;
 
 pub(crate) use endpoint::{Census, Endpoint, LiveAgent, transport_of};
 
+pub(crate) use origin::{OfferedCredential, Origin};
 pub(crate) use watched::{Look, Passed, Watched};
 pub(crate) use write_behind::WriteBehind;

@@ -10,6 +10,7 @@ use opamp_proto::ServerCapabilities;
 use opamp_proto::server::SessionSettings;
 use opamp_proto::wire::ServerCapabilities as Bit;
 use opamp_server::{Server, TlsSource};
+use server_base::blobs::files::FileBlobs;
 use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use server_base::secrets::Sealer;
@@ -46,6 +47,10 @@ pub struct Settings {
     pub agent_expiry: Option<Duration>,
     /// How long a rollout waits for an agent's answer.
     pub rollout_patience: Option<Duration>,
+    /// Where package files are stored.
+    pub blobs: FileBlobs,
+    /// Whether agents reach the server over TLS.
+    pub public_tls: bool,
 }
 
 /// The fleet's state in one server process. Clones share it.
@@ -74,7 +79,7 @@ impl Runtime {
         }
         let counts = store.agent_counts().await?;
         let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
-        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone()).await?);
+        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), settings.public_tls).await?);
         let endpoint = Endpoint {
             store: store.clone(),
             credentials: credentials.clone(),
@@ -89,6 +94,7 @@ impl Runtime {
             watched: Watched::default(),
         };
         let server = Server::new(endpoint, protocol_settings(&settings));
+        crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
         Ok(Self { settings, store, server, credentials, census, hub, configs })
     }
 
@@ -96,7 +102,7 @@ impl Runtime {
     pub fn context(&self, base: server_base::Context) -> Context {
         let Self { store, server, credentials, census, hub, configs, .. } = self.clone();
         let fleet = Arc::new(Fleet::new(store, server.clone(), census, hub, configs.clone()));
-        Context { base, fleet, server, credentials, configs }
+        Context { base, blobs: self.settings.blobs.clone(), fleet, server, credentials, configs }
     }
 
     /// The OpAMP endpoint's metrics.
@@ -200,7 +206,9 @@ fn protocol_settings(config: &Settings) -> opamp_server::Settings {
         Bit::AcceptsStatus,
         Bit::OffersRemoteConfig,
         Bit::AcceptsEffectiveConfig,
+        Bit::OffersPackages,
         Bit::AcceptsPackagesStatus,
+        Bit::OffersConnectionSettings,
     ]
     .into_iter()
     .collect();

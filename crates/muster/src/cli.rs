@@ -15,18 +15,22 @@ use crate::logging::LogFormat;
 mod agents;
 mod assignments;
 mod configs;
+mod connections;
 mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+mod packages;
 mod services;
 
 pub(crate) use agents::*;
 pub(crate) use assignments::*;
 pub(crate) use configs::*;
+pub(crate) use connections::*;
 pub(crate) use deploy::*;
 pub(crate) use fleet::*;
 pub(crate) use hosts::*;
+pub(crate) use packages::*;
 pub(crate) use services::*;
 
 /// Control plane for OpAMP agents and Docker hosts
@@ -99,6 +103,12 @@ pub(crate) enum Command {
     Agents(AgentsArgs),
     /// Manage agent configurations, revisions and their secrets
     Configs(ConfigsArgs),
+    /// Upload packages and roll them out to agents
+    #[command(subcommand)]
+    Packages(PackagesVerb),
+    /// Manage agents' connection settings and telemetry destinations, and rotate tokens
+    #[command(subcommand)]
+    Connections(ConnectionsVerb),
     /// Assign configurations to agents and control rollouts
     Assignments(AssignmentsArgs),
     /// Label agents in bulk

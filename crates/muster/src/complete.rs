@@ -32,11 +32,13 @@ pub(crate) enum Noun {
     Assignment,
     Config,
     ConfigSecret,
+    Connection,
     Context,
     Deployment,
     EnrolmentToken,
     Host,
     JoinToken,
+    Package,
     Project,
     Registry,
     /// `PROJECT/NAME`
@@ -146,6 +148,8 @@ async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, Clie
             };
             page.iter().map(name).collect()
         }
+        Noun::Connection => named(client.connections().await?.items, |it| (it.name, it.kind)),
+        Noun::Package => named(client.packages().await?.items, |it| (it.name, it.r#type)),
         Noun::Config => {
             let query = ConfigQuery { limit: Some(MOST), ..ConfigQuery::default() };
             named(client.configs(&query).await?.items, |it| (it.name, it.description))

@@ -43,6 +43,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Context(args) => command::contexts(args, global),
         Command::Agents(args) => command::agents(args, global),
         Command::Configs(args) => command::configs(args, global),
+        Command::Packages(verb) => command::packages(verb, global),
+        Command::Connections(verb) => command::connections(verb, global),
         Command::Assignments(args) => command::assignments(args, global),
         Command::Labels(args) => command::labels(args, global),
         Command::Views(args) => command::views(args, global),

@@ -1,4 +1,8 @@
 //! The blob store: uploads under /api/v1/blobs, and expiry of blobs that nothing refers to.
+//! Small blobs are sealed in the database; [`files`] holds large ones, and [`download`] serves those.
+
+pub mod download;
+pub mod files;
 
 use api::uploads::BlobList;
 use axum::Json;

@@ -38,6 +38,13 @@ pub struct TokenRotation {
     pub incapable: u64,
 }
 
+impl TokenRotation {
+    /// The name under which the successor of a token is sealed.
+    pub fn sealed_as(old: CredentialId) -> String {
+        format!("token-rotation/{old}")
+    }
+}
+
 impl Store {
     /// Creates a successor with the same label and expiry. `None` if the token is unknown, revoked or part of a running
     /// rotation. Durable.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use server_base::blobs::files::DIRECTORY;
 use server_base::clock;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
@@ -60,11 +61,19 @@ fn make(data_dir: &Path, copy_path: &Path, part: &Path, build: &str) -> Result<M
         DATABASE => (name, copy_path.to_owned()),
         name => (name, data_dir.join(name)),
     });
-    let sources: Vec<_> =
+    let blobs: Vec<_> = copy.file_blobs()?.iter().map(|sha256| format!("{DIRECTORY}/{sha256}")).collect();
+    let mut sources: Vec<_> =
         sources.into_iter().filter(|(name, path)| *name != CA_FILE || path.exists()).collect();
+    sources.extend(blobs.iter().map(|name| (name.as_str(), data_dir.join(name))));
     let mut files = Vec::new();
     for (name, path) in &sources {
-        files.push(describe(name, path).map_err(at("read", path))?);
+        let entry = describe(name, path).map_err(at("read", path))?;
+        if !FILES.contains(name) && !entry.is_blob() {
+            return Err(at("back up", path)(io::Error::other(
+                "the file is corrupt; upload its package again",
+            )));
+        }
+        files.push(entry);
     }
     let manifest = Manifest {
         format: FORMAT,

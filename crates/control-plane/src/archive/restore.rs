@@ -115,7 +115,7 @@ fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifes
         let Manifest { format: found, build, .. } = manifest;
         return Err(ArchiveError::Format { path: path.to_owned(), found, build });
     }
-    let known = manifest.files.iter().all(|file| FILES.contains(&file.name.as_str()));
+    let known = manifest.files.iter().all(|file| FILES.contains(&file.name.as_str()) || file.is_blob());
     let names: std::collections::BTreeSet<_> = manifest.files.iter().map(|file| &file.name).collect();
     if !known
         || names.len() != manifest.files.len()
@@ -126,11 +126,13 @@ fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifes
     Ok(manifest)
 }
 
-/// Writes one file of the archive. Its name is one of [`FILES`], never what the archive says.
+/// Writes one file of the archive. Its name is one of [`FILES`] or a checked blob name.
 fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) -> Result<(), ArchiveError> {
     let damaged = |reason: String| ArchiveError::Damaged { path: archive.to_owned(), reason };
     let to = staging.join(&entry.name);
-    let mode = if entry.name == DATABASE { 0o600 } else { 0o644 };
+    let parent = to.parent().unwrap_or(staging);
+    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(at("make", parent))?;
+    let mode = if entry.name == DATABASE || entry.is_blob() { 0o600 } else { 0o644 };
     let made = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&to);
     let mut file = made.map_err(at("make", &to))?;
     let (mut digest, mut left, mut buffer) = (Sha256::new(), entry.size, vec![0; 64 * 1024]);
@@ -149,7 +151,7 @@ fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) ->
     if left > 0 || hex::encode(digest.finalize()) != entry.sha256 {
         return Err(damaged(format!("checksum mismatch in {}", entry.name)));
     }
-    file.sync_all().map_err(at("write", &to))
+    file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(at("write", &to))
 }
 
 fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restored, ArchiveError> {

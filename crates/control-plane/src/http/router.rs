@@ -71,6 +71,10 @@ async fn method_not_allowed() -> ApiError {
 }
 
 async fn in_time(request: Request, next: Next) -> Response {
+    // A package upload takes as long as it needs; the blob store ends one that stalls.
+    if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/packages/") {
+        return next.run(request).await;
+    }
     match tokio::time::timeout(TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => ApiError::unavailable("the request timed out", Duration::from_secs(5)).into_response(),

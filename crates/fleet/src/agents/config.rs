@@ -64,7 +64,9 @@ pub(super) fn compare(
     let offered = Offered {
         config,
         revision: row.number,
-        hash: hex::encode(plan.revision(row.id).map_or(&row.hash[..], |known| known.offer.hash())),
+        hash: hex::encode(
+            plan.revision(row.id).and_then(|known| known.offer()).map_or(&row.hash[..], |offer| offer.hash()),
+        ),
         files: files.iter().map(masked).collect(),
     };
     (Some(offered), effective.and_then(|effective| differences(scrubber, &files, effective)))

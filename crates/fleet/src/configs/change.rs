@@ -4,6 +4,7 @@
 use model::assignment::{Fault, FaultKind, rollout::batch_size};
 use model::{
     Assignment, AssignmentId, AssignmentState, ConfigId, Grant, LabelChange, Labels, RevisionId, Selector,
+    Slot,
 };
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
@@ -12,6 +13,9 @@ use server_base::clock;
 use server_base::secrets::SealError;
 use store::{AssignmentChange, AuditEntry, Expected, LabelReport, LabelTarget, Override, StoreError};
 
+use super::live::live;
+use super::offers::retry_package;
+use super::preview::Proposal;
 use super::{Configs, Plan};
 use crate::opamp::Endpoint;
 
@@ -42,6 +46,7 @@ pub(crate) enum ChangeError {
 #[derive(Debug, Clone)]
 pub(crate) struct NewRollout {
     pub(crate) config: ConfigId,
+    pub(crate) slot: Slot,
     pub(crate) revision: RevisionId,
     pub(crate) selector: Selector,
     pub(crate) priority: i32,
@@ -60,7 +65,8 @@ impl Configs {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
         self.require_secrets(&plan, new.revision).await?;
-        let eligible = self.eligible(&plan, None, &new.selector, new.priority, new.revision).await?;
+        let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
+        let eligible = self.eligible(proposal, new.revision).await?;
         let now = clock::now();
         let made = self
             .store
@@ -68,6 +74,7 @@ impl Configs {
                 Assignment {
                     id: AssignmentId(0),
                     config: new.config,
+                    slot: new.slot,
                     selector: new.selector,
                     priority: new.priority,
                     state: AssignmentState::Rolling,
@@ -111,7 +118,7 @@ impl Configs {
         }
         self.require_secrets(&plan, revision).await?;
         let percent = batch_percent.unwrap_or(from.batch_percent);
-        let eligible = self.eligible(&plan, Some(id), &from.selector, from.priority, revision).await?;
+        let eligible = self.eligible(from.into(), revision).await?;
         let at_once = all_at_once(percent);
         let to = Assignment {
             state: AssignmentState::Rolling,
@@ -124,8 +131,15 @@ impl Configs {
             updated_at: clock::now(),
             ..from.clone()
         };
-        let retried = plan.revision(revision).map(|known| self.rejections.agents(id, known.offer.hash()));
-        let retried = retried.unwrap_or_default();
+        let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
+            Some(offer) => self.rejections.agents(id, offer.hash()),
+            None if matches!(from.slot, Slot::Package(_)) => {
+                let failed =
+                    live(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
+                failed.map(|agent| agent.instance_uid()).collect()
+            }
+            None => Vec::new(),
+        };
         // Their time to answer starts again, and a second failure counts.
         let renew = |uid: &InstanceUid| {
             let grant = plan.grant(id, *uid).filter(|grant| grant.revision == revision && !at_once)?;
@@ -151,7 +165,7 @@ impl Configs {
         amend(&mut to);
         if to.state == AssignmentState::Rolling || to.state == AssignmentState::Paused {
             let target = to.target.unwrap_or(RevisionId(0));
-            let eligible = self.eligible(&plan, Some(id), &to.selector, to.priority, target).await?;
+            let eligible = self.eligible((&to).into(), target).await?;
             to.batch_size = batch_size(eligible, to.rollout_percent);
         }
         to.updated_at = clock::now();
@@ -241,6 +255,11 @@ impl Configs {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
         let from = find(&plan, id, &versions)?;
+        if clear && matches!(from.slot, Slot::Opamp | Slot::Other) {
+            return Err(ChangeError::State(
+                "OpAMP cannot withdraw these connection settings; roll out other settings, or remove the assignment without clearing",
+            ));
+        }
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
             let to = Assignment { state, pause: None, updated_at, ..from.clone() };
@@ -347,8 +366,10 @@ impl Configs {
         let changed =
             self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Meanwhile)?;
         for uid in retried {
-            self.rejections.set(*uid, None);
-            self.news().entry(*uid).and_modify(|news| news.fault = None);
+            if changed.slot == Slot::Config {
+                self.rejections.set(*uid, None);
+            }
+            self.news().entry((*uid, changed.slot)).and_modify(|news| news.fault = None);
         }
         self.decide_some(server, retried);
         next.apply(&change, changed.clone());
@@ -380,7 +401,7 @@ impl Configs {
 
     fn decide_some(&self, server: &Server<Endpoint>, uids: &[InstanceUid]) {
         for agent in uids.iter().filter_map(|uid| server.agents().get(*uid)) {
-            self.decide(&agent, None);
+            self.reconsider(&agent);
         }
         self.wake.notify_one();
     }

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use model::assignment::{Desired, Standing};
-use model::{AssignmentId, ConfigState, RevisionId};
+use model::assignment::Desired;
+use model::{AssignmentId, ConfigState, RevisionId, Slot};
 use opamp_proto::server::OfferState;
 use opamp_proto::{Part, glance};
 use opamp_server::StatusReport;
@@ -25,15 +25,31 @@ impl Configs {
             report.is_first() || changed.contains(Part::Description) || report.capabilities_changed();
         let matters = [Part::RemoteConfigStatus, Part::Health, Part::EffectiveConfig];
         if decides {
-            self.decide(agent, Some(report));
-        } else if matters.into_iter().any(|part| changed.contains(part)) {
+            return self.decide(agent, Some(report));
+        }
+        let statuses = [Part::ConnectionSettingsStatus, Part::PackageStatuses, Part::Health];
+        if statuses.into_iter().any(|part| changed.contains(part)) {
+            self.update_offers(agent, Some(report), false);
+        }
+        if matters.into_iter().any(|part| changed.contains(part)) {
             self.hear(agent, report);
         }
     }
 
+    /// Decides all of an agent's offers again, after its approval or credential changed.
+    pub(crate) fn reconsider(&self, agent: &Arc<LiveAgent>) {
+        self.decide(agent, None);
+    }
+
+    /// Matches an agent against the assignments of every slot.
+    pub(super) fn decide(&self, agent: &Arc<LiveAgent>, report: Option<&StatusReport<'_>>) {
+        self.decide_config(agent, report);
+        self.update_offers(agent, report, true);
+    }
+
     /// Decides what an agent is to run. The plan is read while the agent is held: whoever comes later knows at least
     /// as much, so an older plan never has the last word.
-    pub(super) fn decide(&self, agent: &Arc<LiveAgent>, report: Option<&StatusReport<'_>>) {
+    fn decide_config(&self, agent: &Arc<LiveAgent>, report: Option<&StatusReport<'_>>) {
         let mut slot = agent.data().placed();
         let plan = self.plan();
         let description = report.and_then(|report| report.raw(Part::Description));
@@ -55,8 +71,9 @@ impl Configs {
         if let Some(status) = report.and_then(|report| report.raw(Part::RemoteConfigStatus)) {
             placed.say(status, &plan.secrets.scrubber);
         }
-        let winner = plan.winner(agent.instance_uid(), &attributes);
-        let desired = plan.desired(agent.instance_uid(), winner);
+        let (uid, approved) = (agent.instance_uid(), agent.data().is_approved());
+        let winner = plan.winner(Slot::Config, uid, &attributes).filter(|_| approved);
+        let desired = if approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
         let by_itself = report.is_some_and(|report| !report.is_first()) && desired != placed.desired;
         placed.is_damped = by_itself && !self.may_change(agent.instance_uid());
         if !placed.is_damped {
@@ -76,7 +93,7 @@ impl Configs {
         let mut slot = agent.data().placed();
         let Some(placed) = slot.as_mut().filter(|placed| placed.winner == Some(id)) else { return };
         let plan = self.plan();
-        let desired = plan.desired(agent.instance_uid(), placed.winner);
+        let desired = plan.desired(Slot::Config, agent.instance_uid(), placed.winner);
         if desired == placed.desired {
             return;
         }
@@ -122,9 +139,10 @@ impl Configs {
             healthy: agent.data().health(),
             was_healthy: placed.was_healthy,
             fault: None,
+            progressed: false,
             reports_anew: placed.reports_anew,
         };
-        self.note(agent.instance_uid(), news);
+        self.note((agent.instance_uid(), Slot::Config), news);
     }
 
     /// Tells the session, if that changes anything: a connection is not woken for nothing (S12).
@@ -161,15 +179,6 @@ impl Configs {
             placed.drifted = drifted;
             self.settle(agent, &self.plan(), placed);
         }
-    }
-
-    /// How far an agent is with what it is to run, and whether it is well.
-    pub(super) fn standing(&self, agent: &Arc<LiveAgent>) -> Option<(Standing, Option<bool>)> {
-        let slot = agent.data().placed();
-        let placed = slot.as_ref()?;
-        let plan = self.plan();
-        let standing = agent.read(|session| placed.standing(&plan, session))?;
-        Some((standing, agent.data().health()))
     }
 }
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::assignment::rollout::ANSWER_WITHIN;
-use model::assignment::{FaultKind, Rollout};
-use model::{Assignment, AssignmentId, Grant, RevisionId};
+use model::assignment::{FaultKind, Rollout, Standing};
+use model::{Assignment, AssignmentId, Grant, RevisionId, Slot};
 use opamp_proto::InstanceUid;
-use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::Server;
 use server_base::clock;
 
@@ -33,7 +32,16 @@ impl Configs {
         id: AssignmentId,
     ) {
         let configs = server.handler().configs.clone();
-        server.visit(agents, move |agent| configs.refresh(agent, id)).await;
+        let slot = configs.plan().assignment(id).map(|one| one.slot);
+        match slot {
+            Some(Slot::Config) | None => server.visit(agents, move |agent| configs.refresh(agent, id)).await,
+            Some(_) => server.visit(agents, move |agent| configs.update_offers(agent, None, false)).await,
+        }
+    }
+
+    /// How far an agent is with what it is to have in a slot, and whether it is healthy.
+    pub(super) fn standing(&self, agent: &LiveAgent, slot: Slot) -> Option<(Standing, Option<bool>)> {
+        Some((self.tracked(agent, slot)?.standing?, agent.data().health()))
     }
 
     /// The agents of a rollout whose faults are open: those that it released, or all when it was for all at once.
@@ -57,14 +65,14 @@ impl Configs {
         }
         if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
             for agent in live(server) {
-                if let Some(grant) = at_once(&agent, assignment, target) {
+                if let Some(grant) = at_once(self, &agent, assignment, target) {
                     rollout.release(agent.instance_uid(), &grant);
                 }
             }
         }
         for uid in rollout.unsettled() {
             if let Some((standing, healthy)) =
-                server.agents().get(uid).and_then(|agent| self.standing(&agent))
+                server.agents().get(uid).and_then(|agent| self.standing(&agent, assignment.slot))
             {
                 rollout.hear(uid, standing, healthy);
             }
@@ -79,11 +87,16 @@ pub(super) fn met(revision: RevisionId, was_healthy: bool) -> Grant {
 }
 
 /// What a rollout to all at once gave to an agent; `None` when it is not one of its agents.
-pub(super) fn at_once(agent: &LiveAgent, assignment: &Assignment, target: RevisionId) -> Option<Grant> {
-    let (placed, was_healthy) =
-        agent.data().placed().as_ref().map(|placed| (placed.desired, placed.was_healthy))?;
+pub(super) fn at_once(
+    configs: &Configs,
+    agent: &LiveAgent,
+    assignment: &Assignment,
+    target: RevisionId,
+) -> Option<Grant> {
+    let tracked = configs.tracked(agent, assignment.slot)?;
+    let (placed, was_healthy) = (tracked.desired, tracked.was_healthy);
     let is_its = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
-    let takes = agent.read(|session| session.capabilities().has(Bit::AcceptsRemoteConfig));
+    let takes = tracked.is_capable();
     let at = assignment.updated_at;
     (is_its && takes).then_some(Grant { revision: target, batch: 1, was_healthy, forgiven: false, at })
 }

@@ -202,7 +202,7 @@ impl Placed {
 
 /// An agent's text as it may stand in a log, a list and the audit trail: on one line, without characters that nobody
 /// sees, secrets masked.
-fn fit_for_people(text: &str) -> String {
+pub(super) fn fit_for_people(text: &str) -> String {
     let masked = abbreviate(&redact_message(text), MAX_REASON);
     masked.chars().map(|c| if c.is_control() || is_unseen(c) { ' ' } else { c }).collect()
 }

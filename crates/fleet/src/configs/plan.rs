@@ -6,15 +6,19 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use agent_config::{ConfigFile, ConfigFiles, InvalidFiles};
+use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use model::assignment::{Desired, desired, desired::order};
-use model::{Assignment, AssignmentId, Attributes, Grant, Labels, RevisionId};
+use model::{Assignment, AssignmentId, Attributes, Grant, Labels, RevisionId, Slot, TokenHash};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 use server_base::secrets::Sealer;
 use store::{AssignmentChange, Override, Store, StoreError, StoredFile};
 
+use super::catalogue::Catalogue;
+use super::profile::Profile;
 use super::secrets::Secrets;
+use crate::opamp::OfferedCredential;
 
 /// A revision that somebody is to run.
 #[derive(Debug)]
@@ -23,10 +27,35 @@ pub(crate) struct Known {
     pub(crate) config: String,
     /// Its number within that.
     pub(crate) number: u32,
-    /// Encoded once for all.
-    pub(crate) offer: Arc<ConfigOffer>,
+    payload: Payload,
     /// Its files, to be compared with what agents run.
     pub(crate) files: Option<ConfigFiles>,
+}
+
+/// What agents get of a revision.
+#[derive(Debug)]
+enum Payload {
+    Config(Arc<ConfigOffer>),
+    Connection(Box<Profile>),
+    /// The version. Its builds are in the catalogue.
+    Package(String),
+}
+
+impl Known {
+    /// The offer, if this is a configuration.
+    pub(crate) const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
+        if let Payload::Config(offer) = &self.payload { Some(offer) } else { None }
+    }
+
+    /// The settings, if this is a connection profile.
+    pub(super) fn profile(&self) -> Option<&Profile> {
+        if let Payload::Connection(profile) = &self.payload { Some(profile) } else { None }
+    }
+
+    /// The version, if this is a package.
+    pub(crate) fn version(&self) -> Option<String> {
+        if let Payload::Package(version) = &self.payload { Some(version.clone()) } else { None }
+    }
 }
 
 type Grants = HashMap<InstanceUid, Grant>;
@@ -42,6 +71,12 @@ pub(crate) struct Plan {
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
     revisions: HashMap<RevisionId, Arc<Known>>,
     empty: Arc<ConfigOffer>,
+    telemetry_off: Arc<Profile>,
+    /// The slots that have assignments, except the configuration's.
+    offer_slots: Vec<Slot>,
+    pub(crate) catalogue: Arc<Catalogue>,
+    /// The successors of enrolment tokens that are being rotated.
+    pub(crate) rotations: Arc<HashMap<TokenHash, OfferedCredential>>,
     pub(crate) secrets: Arc<Secrets>,
 }
 
@@ -56,6 +91,10 @@ impl Plan {
             labels: Arc::default(),
             revisions: HashMap::new(),
             empty: ConfigOffer::new(AgentConfigMap::default()),
+            telemetry_off: Arc::new(Profile::telemetry_off()),
+            offer_slots: Vec::new(),
+            catalogue: Arc::default(),
+            rotations: Arc::default(),
             secrets: Arc::new(Secrets::load(store, sealer).await?),
         };
         let mut grants: HashMap<AssignmentId, Grants> = HashMap::new();
@@ -68,11 +107,30 @@ impl Plan {
         plan.labels = Arc::new(labels.map(|(uid, labels)| (uid, Arc::new(labels))).collect());
         plan.set_assignments(store.assignments().await?);
         plan.learn(store).await?;
+        plan.reload(store).await?;
         Ok(plan)
+    }
+
+    /// Reads the packages and token rotations.
+    pub(super) async fn reload(&mut self, store: &Store) -> Result<(), StoreError> {
+        let sealer = &self.secrets.sealer;
+        let mut rotations = HashMap::new();
+        for rotation in store.token_rotations().await? {
+            let Some(sealed) = &rotation.sealed else { continue };
+            let token = sealer.open(&store::TokenRotation::sealed_as(rotation.old), sealed);
+            let token = token.map_err(|_| StoreError::Corrupt("rotated token"))?;
+            let authorization = Some(format!("Bearer {}", String::from_utf8_lossy(&token)));
+            rotations.insert(rotation.old_hash, OfferedCredential { authorization, ..Default::default() });
+        }
+        self.rotations = Arc::new(rotations);
+        self.catalogue = Arc::new(Catalogue::load(store, sealer).await?);
+        Ok(())
     }
 
     fn set_assignments(&mut self, mut assignments: Vec<Assignment>) {
         order(&mut assignments);
+        let slots: HashSet<_> = assignments.iter().map(|one| one.slot).collect();
+        self.offer_slots = slots.into_iter().filter(|slot| *slot != Slot::Config).collect();
         self.places = Arc::new(assignments.iter().enumerate().map(|(place, one)| (one.id, place)).collect());
         self.assignments = assignments.into();
     }
@@ -90,7 +148,7 @@ impl Plan {
     }
 
     /// The revisions that assignments, grants and overrides name.
-    pub(super) fn revisions_in_use(&self) -> HashSet<RevisionId> {
+    pub(crate) fn revisions_in_use(&self) -> HashSet<RevisionId> {
         let of_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
         let of_grants = self.grants.values().flat_map(|grants| grants.values().map(|grant| grant.revision));
         let of_overrides = self.overrides.values().map(|one| one.revision);
@@ -109,10 +167,18 @@ impl Plan {
             let (config, row, files) =
                 store.revision_by_id(id).await?.ok_or(StoreError::Missing("a revision"))?;
             let readable = checked(&files).ok();
-            // Only a revision assigned before schema 7 can fail to render. Its agents keep getting it as written.
-            let offer = readable.as_ref().and_then(|files| self.secrets.offer(files).ok());
-            let offer = offer.unwrap_or_else(|| ConfigOffer::new(config_map(files)));
-            self.revisions.insert(id, Arc::new(Known { config, number: row.number, offer, files: readable }));
+            let payload = if config.starts_with(PACKAGE_PREFIX) {
+                Payload::Package(row.message)
+            } else if config.starts_with(CONNECTION_PREFIX) {
+                let profile = readable.as_ref().and_then(|files| Profile::load(files, &self.secrets));
+                Payload::Connection(Box::new(profile.ok_or(StoreError::Corrupt("connection profile"))?))
+            } else {
+                // Only a revision assigned before schema 7 can fail to render. Its agents keep getting it as written.
+                let offer = readable.as_ref().and_then(|files| self.secrets.offer(files).ok());
+                Payload::Config(offer.unwrap_or_else(|| ConfigOffer::new(config_map(files))))
+            };
+            self.revisions
+                .insert(id, Arc::new(Known { config, number: row.number, payload, files: readable }));
         }
         Ok(())
     }
@@ -123,17 +189,22 @@ impl Plan {
     }
 
     /// The assignment that decides about an agent with these attributes, unless it is pinned.
-    pub(crate) fn winner(&self, uid: InstanceUid, attributes: &Attributes) -> Option<AssignmentId> {
+    pub(crate) fn winner(
+        &self,
+        slot: Slot,
+        uid: InstanceUid,
+        attributes: &Attributes,
+    ) -> Option<AssignmentId> {
         let matches = |one: &&Assignment| match self.labels.get(&uid) {
             Some(labels) => one.selector.matches_labelled(attributes, labels),
             None => one.selector.matches(attributes),
         };
-        self.assignments.iter().find(matches).map(|one| one.id)
+        self.assignments.iter().filter(|one| one.slot == slot).find(matches).map(|one| one.id)
     }
 
     /// What an agent is to run about which this assignment decides.
-    pub(crate) fn desired(&self, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
-        let pinned = self.overrides.get(&uid).map(|one| one.revision);
+    pub(crate) fn desired(&self, slot: Slot, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
+        let pinned = self.overrides.get(&uid).filter(|_| slot == Slot::Config).map(|one| one.revision);
         let winner = winner.and_then(|id| self.assignment(id));
         desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(|grant| grant.revision))
     }
@@ -142,9 +213,27 @@ impl Plan {
     pub(crate) fn offer(&self, desired: Desired) -> Option<&Arc<ConfigOffer>> {
         match desired {
             Desired::Unmanaged | Desired::Waiting(_) => None,
-            Desired::Revision(_, id) => self.revisions.get(&id).map(|known| &known.offer),
+            Desired::Revision(_, id) => self.revisions.get(&id)?.offer(),
             Desired::Clear(_) => Some(&self.empty),
         }
+    }
+
+    /// The connection settings for an agent that is to have this.
+    pub(super) fn profile(&self, desired: Desired) -> Option<&Profile> {
+        match desired {
+            Desired::Clear(_) => Some(&self.telemetry_off),
+            other => self.revision(other.revision()?)?.profile(),
+        }
+    }
+
+    /// The slots of packages and connection settings that have assignments.
+    pub(super) fn offer_slots(&self) -> &[Slot] {
+        &self.offer_slots
+    }
+
+    /// Whether any agent may be due packages or connection settings.
+    pub(super) fn has_offers(&self) -> bool {
+        !self.offer_slots.is_empty() || !self.rotations.is_empty()
     }
 
     /// The assignments, the strongest first.

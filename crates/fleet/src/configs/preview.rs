@@ -2,68 +2,76 @@
 
 use std::collections::HashMap;
 
-use model::{Assignment, AssignmentId, RevisionId, Selector};
+use model::{Assignment, AssignmentId, RevisionId, Selector, Slot};
 use store::{MatchCounts, Preview, PreviewQuery, StoreError};
 
 use super::{Configs, Plan};
+
+/// An assignment as it is or would be.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Proposal<'a> {
+    /// `None` for a new one.
+    pub(crate) id: Option<AssignmentId>,
+    pub(crate) slot: Slot,
+    pub(crate) selector: &'a Selector,
+    pub(crate) priority: i32,
+}
+
+impl<'a> From<&'a Assignment> for Proposal<'a> {
+    fn from(one: &'a Assignment) -> Self {
+        Self { id: Some(one.id), slot: one.slot, selector: &one.selector, priority: one.priority }
+    }
+}
 
 impl Configs {
     /// Who would get a revision.
     pub(crate) async fn preview(
         &self,
-        like: Option<AssignmentId>,
-        selector: &Selector,
-        priority: i32,
-        revision: Option<RevisionId>,
+        proposal: Proposal<'_>,
+        revision: RevisionId,
         limit: u32,
     ) -> Result<Preview, StoreError> {
-        let query = preview_query(&self.plan(), like, selector, priority, revision, limit);
+        let query = preview_query(&self.plan(), proposal, revision, limit);
         self.store.preview(query).await
     }
 
     /// How many connected agents a rollout would reach.
     pub(super) async fn eligible(
         &self,
-        plan: &Plan,
-        like: Option<AssignmentId>,
-        selector: &Selector,
-        priority: i32,
+        proposal: Proposal<'_>,
         revision: RevisionId,
     ) -> Result<u64, StoreError> {
-        let preview =
-            self.store.preview(preview_query(plan, like, selector, priority, Some(revision), 1)).await?;
-        Ok(preview.gets)
+        Ok(self.preview(proposal, revision, 1).await?.gets)
     }
-}
 
-impl Configs {
     /// How many agents each assignment matches.
     pub(crate) async fn match_counts(
         &self,
         plan: &Plan,
     ) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
-        if plan.assignments().is_empty() {
-            return Ok(HashMap::new());
+        let mut slots: HashMap<Slot, Vec<_>> = HashMap::new();
+        for one in plan.assignments() {
+            slots.entry(one.slot).or_default().push((one.id, one.selector.clone()));
         }
-        let all = plan.assignments().iter().map(|one| (one.id, one.selector.clone())).collect();
-        Ok(self.store.match_counts(all).await?.into_iter().collect())
+        let mut counts = HashMap::new();
+        for (slot, assignments) in slots {
+            counts.extend(self.store.match_counts(slot, assignments).await?);
+        }
+        Ok(counts)
     }
 }
 
-fn preview_query(
-    plan: &Plan,
-    like: Option<AssignmentId>,
-    selector: &Selector,
-    priority: i32,
-    revision: Option<RevisionId>,
-    limit: u32,
-) -> PreviewQuery {
+fn preview_query(plan: &Plan, proposal: Proposal<'_>, revision: RevisionId, limit: u32) -> PreviewQuery {
+    let Proposal { id, slot, selector, priority } = proposal;
     // A new assignment is younger than all others.
-    let age = like.unwrap_or(AssignmentId(i64::MAX));
+    let age = id.unwrap_or(AssignmentId(i64::MAX));
     let is_stronger = |one: &&Assignment| {
-        one.id != age && (one.priority > priority || (one.priority == priority && one.id < age))
+        one.slot == slot
+            && one.id != age
+            && (one.priority > priority || (one.priority == priority && one.id < age))
     };
     let stronger =
         plan.assignments().iter().filter(is_stronger).map(|one| (one.id, one.selector.clone())).collect();
-    PreviewQuery { selector: selector.clone(), stronger, revision, limit }
+    let platforms = plan.catalogue.platform_selectors(revision);
+    PreviewQuery { slot, selector: selector.clone(), stronger, platforms, revision: Some(revision), limit }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::assignment::{FaultKind, Rollout, Standing, Step};
-use model::{AssignmentId, AssignmentState, ConfigState, Place, RevisionId, UnixMillis};
+use model::{AssignmentId, AssignmentState, ConfigState, Place, RevisionId, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
@@ -35,7 +35,7 @@ const PASSING: Duration = Duration::from_secs(1);
 const WRITE_CHUNK: usize = 4000;
 
 /// What is to be written about agents, and since when.
-type Places = HashMap<InstanceUid, (Place, Instant)>;
+type Places = HashMap<(InstanceUid, Slot), (Place, Instant)>;
 
 /// The task.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(crate) struct Rollouts {
     /// The machine of each rollout under way, with the target that it was made for.
     running: HashMap<AssignmentId, (RevisionId, Rollout)>,
     /// What agents said when they could not apply something, until the next step was taken.
-    faults: HashMap<InstanceUid, String>,
+    faults: HashMap<(InstanceUid, Slot), String>,
     /// A table for news, empty.
     heard: AllNews,
     /// Agents whose effective configuration is to be compared with what they were given.
@@ -126,24 +126,28 @@ impl Rollouts {
             return;
         }
         let plan = self.configs.plan();
-        for (uid, news) in news.drain() {
-            self.hear(&plan, uid, news, places);
+        for (key, news) in news.drain() {
+            self.hear(&plan, key, news, places);
         }
         self.heard = news;
     }
 
     /// Takes over what is new about an agent, which may be gone by now.
-    fn hear(&mut self, plan: &Plan, uid: InstanceUid, news: News, places: &mut Places) {
+    fn hear(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), news: News, places: &mut Places) {
         for (id, (target, rollout)) in &mut self.running {
+            let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
+            if news.progressed {
+                rollout.progressed(uid, clock::now());
+            }
             let is_its = |place: &Place| place.assignment == Some(*id) && place.revision == Some(*target);
             let fault = news.fault.as_deref().filter(|place| is_its(place));
-            let is_at_once = plan.assignment(*id).is_some_and(|one| one.settled == Some(*target));
+            let is_at_once = assignment.settled == Some(*target);
             if is_at_once && !rollout.has(uid) && (fault.is_some() || is_its(&news.place)) {
                 rollout.release(uid, &met(*target, news.was_healthy));
             }
             if let Some(fault) = fault {
                 rollout.hear(uid, Standing::Failed, news.healthy);
-                self.faults.insert(uid, fault.reason.clone());
+                self.faults.insert((uid, slot), fault.reason.clone());
             } else if news.place.assignment != Some(*id) {
                 rollout.forget(uid);
             } else if let Some(standing) = news.standing.filter(|_| is_its(&news.place)) {
@@ -151,7 +155,7 @@ impl Rollouts {
                 rollout.hear(uid, standing, news.healthy);
             }
         }
-        match places.entry(uid) {
+        match places.entry((uid, slot)) {
             Entry::Occupied(mut known) => known.get_mut().0 = news.place,
             Entry::Vacant(free) => drop(free.insert((news.place, Instant::now()))),
         }
@@ -171,10 +175,10 @@ impl Rollouts {
         };
         let is_due = |(place, since): &(Place, Instant)| !is_passing(place) || since.elapsed() >= PASSING;
         let due = places.iter().filter(|(_, waiting)| is_due(waiting));
-        let due: Vec<_> = due.map(|(uid, (place, _))| (*uid, place.clone())).collect();
+        let due: Vec<_> = due.map(|((uid, slot), (place, _))| (*uid, *slot, place.clone())).collect();
         for chunk in due.chunks(WRITE_CHUNK) {
             let written = match self.note_failures(chunk).await {
-                Ok(()) => self.store.place_agents(chunk.to_vec()).await,
+                Ok(()) => self.store.place_slots(chunk.to_vec()).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
@@ -184,22 +188,24 @@ impl Rollouts {
                 );
                 return;
             }
-            chunk.iter().for_each(|(uid, _)| drop(places.remove(uid)));
-            self.hub.changed(chunk.iter().map(|(uid, _)| *uid));
+            chunk.iter().for_each(|(uid, slot, _)| drop(places.remove(&(*uid, *slot))));
+            self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
         }
     }
 
     /// Remembers who fails since when. What failed before this start is looked up.
-    async fn note_failures(&self, chunk: &[(InstanceUid, Place)]) -> Result<(), StoreError> {
+    async fn note_failures(&self, chunk: &[(InstanceUid, Slot, Place)]) -> Result<(), StoreError> {
         let failures = &self.configs.failures;
-        let is_new = |(uid, place): &&(_, Place)| place.state == ConfigState::Failed && !failures.knows(*uid);
-        let new: Vec<_> = chunk.iter().filter(is_new).map(|(uid, _)| *uid).collect();
+        let configs = || chunk.iter().filter(|(_, slot, _)| *slot == Slot::Config);
+        let is_new =
+            |(uid, _, place): &&(_, _, Place)| place.state == ConfigState::Failed && !failures.knows(*uid);
+        let new: Vec<_> = configs().filter(is_new).map(|(uid, ..)| *uid).collect();
         let stood = match new.is_empty() {
             true => HashMap::new(),
             false => self.store.agent_places(new).await?,
         };
         let now = clock::now();
-        chunk.iter().for_each(|(uid, place)| failures.note(*uid, place, stood.get(uid), now));
+        configs().for_each(|(uid, _, place)| failures.note(*uid, place, stood.get(uid), now));
         Ok(())
     }
 
@@ -209,7 +215,7 @@ impl Rollouts {
         for assignment in plan.assignments() {
             match assignment.state {
                 AssignmentState::Rolling => self.step(assignment.id).await?,
-                AssignmentState::Clearing => self.clear(assignment.id).await?,
+                AssignmentState::Clearing => self.clear(assignment.id, assignment.slot).await?,
                 _ => {}
             }
         }
@@ -241,7 +247,7 @@ impl Rollouts {
             Step::Wait(_) => return Ok(()),
             Step::Pause(fault) => self.pause(assignment, fault, now).await?,
             Step::Release(_) | Step::Finish => {
-                let candidates = self.candidates(id, target).await;
+                let candidates = self.candidates(id, assignment.slot, target).await;
                 if self.awaits_reconnects(assignment, candidates.len() as u64).await? {
                     return Ok(());
                 }

@@ -13,6 +13,7 @@ use server_base::http::problem::ApiError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+pub(crate) use self::configs::config_name;
 use super::ChangeError;
 use crate::context::Context;
 
@@ -36,6 +37,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(rollouts::resume))
         .routes(routes!(rollouts::abort))
         .routes(routes!(reach::agents))
+        .routes(routes!(reach::of_agent))
         .routes(routes!(overrides::pin, overrides::unpin))
 }
 

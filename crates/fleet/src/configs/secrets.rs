@@ -22,7 +22,7 @@ type Version = (ConfigSecret, Zeroizing<String>);
 
 /// All versions of all secrets.
 pub(crate) struct Secrets {
-    sealer: Sealer,
+    pub(super) sealer: Sealer,
     /// Current versions first, by name.
     versions: Vec<Version>,
     /// Knows retired versions too.
@@ -68,9 +68,20 @@ impl Secrets {
         self.versions.iter().map(|(row, _)| row).filter(|row| row.is_current)
     }
 
+    /// The files with the secrets filled in.
+    pub(crate) fn render(&self, files: &ConfigFiles) -> Result<ConfigFiles, Problem> {
+        render(files, |name| self.get(name).map(|(_, value)| value.as_str()))
+    }
+
+    /// A keyed hash of one part of a connection settings offer.
+    pub(super) fn segment(&self, content: &[u8]) -> u64 {
+        let digest = self.sealer.fingerprint("connection-offer", content);
+        u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
+    }
+
     /// The offer for these files, with the secrets filled in.
     pub(crate) fn offer(&self, files: &ConfigFiles) -> Result<Arc<ConfigOffer>, Problem> {
-        let rendered = render(files, |name| self.get(name).map(|(_, value)| value.as_str()))?;
+        let rendered = self.render(files)?;
         if rendered == *files {
             return Ok(ConfigOffer::new(files.to_wire()));
         }
@@ -149,6 +160,7 @@ impl Configs {
                 break;
             }
         }
+        revisions.extend(self.store.connection_profiles().await?.iter().map(|profile| profile.latest.id));
         let mut users: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for id in revisions {
             let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };

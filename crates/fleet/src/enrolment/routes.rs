@@ -88,6 +88,9 @@ pub(super) async fn revoke(
     context.credentials.revoke(id);
     tracing::info!(token = id.0, user = %caller.name(), "enrolment token {id} revoked");
     end_sessions(&context, id);
+    if !context.configs.plan().rotations.is_empty() {
+        context.configs.reload(&context.server, context.configs.begin_change().await).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -19,6 +19,7 @@ use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store, StoreError};
 
+use super::Origin;
 use super::outgoing::Outgoing;
 use super::scrub;
 use super::state::AgentState;
@@ -40,6 +41,7 @@ pub(crate) type LiveAgent = Agent<Endpoint>;
 pub(crate) struct Admission {
     pub(crate) credential: Arc<Entry>,
     pub(crate) address: Option<SocketAddr>,
+    pub(crate) origin: Arc<Origin>,
 }
 
 impl PartialEq for Admission {
@@ -103,7 +105,7 @@ impl Handler for Endpoint {
             ));
         };
         let address = request.peer.address.map(|peer| self.proxies.client(peer, request.headers).address);
-        Ok(Admission { credential, address })
+        Ok(Admission { credential, address, origin: Origin::of(request.headers) })
     }
 
     async fn admit(&self, agent: &Arc<LiveAgent>, first: &StatusReport<'_>) -> Result<(), Rejection> {

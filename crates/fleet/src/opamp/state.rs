@@ -9,7 +9,8 @@ use model::state::PollGap;
 use opamp_proto::server::Kept;
 use store::AgentWrite;
 
-use crate::configs::Placed;
+use super::OfferedCredential;
+use crate::configs::{Offers, Placed};
 
 /// Kept with each live agent.
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub(crate) struct AgentState {
     pending: Mutex<Option<Arc<AgentWrite>>>,
     rhythm: Mutex<Rhythm>,
     placed: Mutex<Option<Box<Placed>>>,
+    offers: Mutex<Option<Box<Offers>>>,
+    unapproved: AtomicBool,
     /// Digests of the last effective configuration that contained secrets: as reported, and as stored.
     scrubbed: Mutex<Option<Box<[Kept; 2]>>>,
 }
@@ -87,6 +90,29 @@ impl AgentState {
     /// What it is to run, and how far it is.
     pub(crate) fn placed(&self) -> MutexGuard<'_, Option<Box<Placed>>> {
         self.placed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Its packages and connection settings. Lock this before [`Self::placed`] and the session.
+    pub(crate) fn offers(&self) -> MutexGuard<'_, Option<Box<Offers>>> {
+        server_base::lock(&self.offers)
+    }
+
+    /// Whether assignments apply to it.
+    pub(crate) fn is_approved(&self) -> bool {
+        !self.unapproved.load(Ordering::Acquire)
+    }
+
+    /// Takes effect with the first report, or with `Configs::reconsider`.
+    pub(crate) fn set_approved(&self, approved: bool) {
+        self.unapproved.store(!approved, Ordering::Release);
+    }
+
+    /// Takes effect with the first report, or with `Configs::reconsider`.
+    pub(crate) fn set_credential(&self, credential: Option<Arc<OfferedCredential>>) {
+        let mut offers = self.offers();
+        if credential.is_some() || offers.is_some() {
+            offers.get_or_insert_default().credential = credential;
+        }
     }
 
     /// Notes that an effective configuration is stored without its secrets.

@@ -92,7 +92,7 @@ pub(crate) struct AssignmentsAgents {
 /// Who is to get what.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// Configuration name
+    /// Configuration name, package/NAME or connection/NAME
     #[arg(add = names(Noun::Config))]
     pub(crate) config: String,
     /// Revision number [default: latest]
@@ -106,6 +106,27 @@ pub(crate) struct Target {
     /// Batch size, as a percentage of matching agents
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
+}
+
+/// The options of `muster packages rollout` and `muster connections rollout`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutOptions {
+    #[command(flatten)]
+    pub(crate) reach: Reach,
+    /// Priority; the highest wins when several assignments match an agent
+    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
+    pub(crate) priority: Option<i32>,
+    /// Batch size, as a percentage of matching agents [default: the assignment's, or 10]
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: Waiting,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 /// `muster assignments preview`.
@@ -267,7 +288,8 @@ pub(crate) struct AssignmentsRm {
     /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Send the agents an empty configuration. This stops supervised Collectors that have no local pipelines
+    /// Send the agents an empty configuration. This stops supervised Collectors that have no local pipelines.
+    /// For a package, uninstall it; for own telemetry, stop it
     #[arg(long)]
     pub(crate) clear: bool,
     #[command(flatten)]

@@ -3,7 +3,7 @@
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Fleet", &["agents", "configs", "assignments", "labels", "views", "tokens"]),
+    ("Fleet", &["agents", "configs", "packages", "connections", "assignments", "labels", "views", "tokens"]),
     (
         "Hosts",
         &[

@@ -4,7 +4,9 @@
 use api::Client;
 use api::assignments::{Assignment, AssignmentPatch, NewAssignment, Preview, PreviewRequest, SetRevision};
 use api::configs::DiffQuery;
+use api::packages::PackageVersion;
 use model::Selector;
+use model::assignment::slot::PACKAGE_PREFIX;
 
 use super::assignments::{find, plan, request};
 use super::configs::difference;
@@ -29,16 +31,31 @@ async fn looked_at(client: &Client, asked: &PreviewRequest) -> Result<Preview, F
     Ok(preview)
 }
 
+/// The versions of a package, newest first; empty for any other resource.
+async fn versions(client: &Client, resource: &str) -> Result<Vec<PackageVersion>, Failure> {
+    let Some(name) = resource.strip_prefix(PACKAGE_PREFIX) else { return Ok(Vec::new()) };
+    Ok(client.package(name).await?.versions)
+}
+
+fn label(versions: &[PackageVersion], revision: u32) -> String {
+    let version = versions.iter().find(|one| one.revision == revision);
+    version.map_or_else(|| format!("revision {revision}"), |one| format!("version {}", one.version))
+}
+
 pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(), Failure> {
     let limit = rollout::limit(&args.waiting)?;
     let asked = request(&args.target, NAMED)?;
     let client = client(&args.connection, global)?;
-    let latest = client.config(&asked.config).await?.value.summary.revision;
+    let versions = versions(&client, &asked.config).await?;
+    let latest = match versions.first() {
+        Some(version) => version.revision,
+        None => client.config(&asked.config).await?.value.summary.revision,
+    };
     let revision = asked.revision.unwrap_or(latest);
     let asked = PreviewRequest { revision: Some(revision), ..asked };
     let preview = looked_at(&client, &asked).await?;
     let to = selector_text(&asked.selector);
-    let head = format!("Assign {} revision {revision} to {to}.\n", safe(&asked.config));
+    let head = format!("Assign {} {} to {to}.\n", safe(&asked.config), label(&versions, revision));
     if !agree_as(args.consent, args.output.format, &preview, &(head + &plan(&preview)))? {
         return Ok(());
     }
@@ -76,7 +93,13 @@ pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global)
     let client = client(&args.connection, global)?;
     let limit = rollout::limit(&args.waiting)?;
     let one = changeable(find(&client, &args.id).await?.value)?;
-    let (from, revision) = (one.revision, goal.resolve(&one)?);
+    let versions = versions(&client, &one.config).await?;
+    let (from, mut revision) = (one.revision, goal.resolve(&one)?);
+    if goal == Goal::Previous {
+        // Deleted versions leave gaps in a package's revisions.
+        revision =
+            versions.iter().map(|one| one.revision).find(|number| *number <= revision).unwrap_or(revision);
+    }
     // The server goes back all at once unless told otherwise.
     let is_back = revision < from;
     let default = match goal {
@@ -87,7 +110,13 @@ pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global)
     let asked = PreviewRequest { revision: Some(revision), batch_percent: Some(percent), ..as_it_is(&one) };
     let preview = looked_at(&client, &asked).await?;
     let subject = format!("assignment {} ({})", one.id, safe(&one.config));
-    let head = if goal == Goal::Current {
+    let head = if !versions.is_empty() {
+        format!(
+            "Roll out {} for {subject}, which is at {}.",
+            label(&versions, revision),
+            label(&versions, from)
+        )
+    } else if goal == Goal::Current {
         format!(
             "Retry {subject}: offer revision {revision} again to failed agents that rolled themselves back."
         )
@@ -162,7 +191,7 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
     finish(&client, args.output.format, "changed", changed, None).await
 }
 
-fn is_same(text: &str, selector: &str) -> bool {
+pub(super) fn is_same(text: &str, selector: &str) -> bool {
     Selector::parse(text).is_ok_and(|parsed| Selector::parse(selector) == Ok(parsed))
 }
 

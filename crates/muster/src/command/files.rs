@@ -157,7 +157,7 @@ fn base_name(path: &Path) -> Result<String, Failure> {
     name.map(str::to_owned).ok_or_else(|| Failure::usage(format!("{} has no usable name", path.display())))
 }
 
-fn file(path: &Path, name: &str) -> Result<NewFile, Failure> {
+pub(super) fn file(path: &Path, name: &str) -> Result<NewFile, Failure> {
     let opened = std::fs::File::open(path);
     let opened = opened.map_err(|error| unreadable(&path.display().to_string(), &error))?;
     Ok(NewFile {
@@ -167,7 +167,7 @@ fn file(path: &Path, name: &str) -> Result<NewFile, Failure> {
     })
 }
 
-fn standard_input() -> Result<String, Failure> {
+pub(super) fn standard_input() -> Result<String, Failure> {
     text(std::io::stdin().lock(), "standard input")
 }
 

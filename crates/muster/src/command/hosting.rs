@@ -84,7 +84,7 @@ fn page(lines: &[(&str, String)]) -> String {
 }
 
 /// Bytes for people.
-fn bytes(count: u64) -> String {
+pub(super) fn bytes(count: u64) -> String {
     const STEPS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match STEPS.iter().find(|(_, size)| count >= *size) {
         Some((unit, size)) => {

@@ -44,9 +44,11 @@ pub(super) fn progress(one: &AssignmentStatus) -> String {
         ..
     } = one.progress;
     format!(
-        "{applied} of {eligible} agents applied revision {}{}, {released} released, {applying} applying, {failed} failed, \
+        "{applied} of {eligible} agents applied {}{}, {released} released, {applying} applying, {failed} failed, \
          {waiting} waiting, {offline} offline{}{}",
-        one.revision,
+        one.version
+            .as_ref()
+            .map_or_else(|| format!("revision {}", one.revision), |version| format!("version {version}")),
         note(one.unhealthy, "unhealthy"),
         note(incapable, "not configurable"),
         note(outranked, "in a higher-priority assignment"),

@@ -3,6 +3,7 @@
 
 use api::Client;
 use api::assignments::{AssignedQuery, Assignment};
+use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 
 use super::assignments::find;
 use super::consent::agree;
@@ -86,6 +87,8 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         only_when(one, &states, "omit --clear to remove it without waiting for its agents")?;
     }
     let then = match args.clear {
+        true if one.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
+        true if one.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
         true => "are offered the empty configuration, which stops supervised Collectors",
         false => "fall back to the next matching assignment, or keep their configuration if there is none",
     };

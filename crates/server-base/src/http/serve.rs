@@ -138,7 +138,16 @@ where
         .map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
             noted.note();
             request.extensions_mut().insert(ConnectInfo(PeerAddress(peer)));
-            request.map(Body::new)
+            if request.method() != axum::http::Method::PUT {
+                return request.map(Body::new);
+            }
+            // An upload that makes progress is not idle, however long it takes.
+            let usage = noted.clone();
+            let touch = move |frame| {
+                usage.note();
+                frame
+            };
+            request.map(|body| Body::new(http_body_util::BodyExt::map_frame(body, touch)))
         })
         .map_response({
             let usage = usage.clone();

@@ -22,6 +22,8 @@ pub struct PreviewQuery {
     pub selector: Selector,
     /// The assignments that win over it, the strongest first.
     pub stronger: Vec<(AssignmentId, Selector)>,
+    /// Unless empty, only agents that match one of these can take the revision.
+    pub platforms: Vec<Selector>,
     /// What would be assigned; `None`: ask only who it would be.
     pub revision: Option<RevisionId>,
     /// How many agents to name, at most 500.
@@ -100,6 +102,9 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
         .iter()
         .map(|(id, selector)| Ok((*id, Selected::of(&transaction, selector)?)))
         .collect::<Result<Vec<_>, StoreError>>()?;
+    let platforms = query.platforms.iter().map(|selector| Selected::of(&transaction, selector));
+    let platforms = platforms.collect::<Result<Vec<_>, _>>()?;
+    let has_build = |id| platforms.is_empty() || platforms.iter().any(|platform| platform.contains(id));
     let pinned = if query.slot == Slot::Config { pinned(reader)? } else { HashSet::new() };
     let table = super::slots::table(query.slot);
     let limit = query.limit.clamp(1, 500) as usize;
@@ -124,7 +129,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
             PreviewOutcome::Overridden
         } else if let Some((id, _)) = stronger.iter().find(|(_, selected)| selected.contains(id)) {
             PreviewOutcome::Outranked(*id)
-        } else if !query.slot.accepted_by(capabilities) {
+        } else if !query.slot.accepted_by(capabilities) || !has_build(id) {
             PreviewOutcome::NotConfigurable
         } else if has.is_some() && has == query.revision {
             PreviewOutcome::Has

@@ -217,6 +217,7 @@ async fn a_preview_says_who_gets_it_and_who_does_not_and_why() {
     let pin = Override { uid: uid(5), revision, created_by: "ada".into(), created_at: NOW };
     world.store.set_override(pin, entry()).await.unwrap();
     let query = PreviewQuery {
+        platforms: Vec::new(),
         slot: model::Slot::Config,
         selector: Selector::parse("env=prod").unwrap(),
         stronger: Vec::new(),

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use model::assignment::{Desired, Standing};
-use model::{Assignment, AssignmentId, ConfigState, RevisionId};
+use model::{Assignment, AssignmentId, ConfigState, RevisionId, Slot};
 use opamp_proto::InstanceUid;
-use opamp_proto::wire::AgentCapabilities as Bit;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
+use super::super::offers::Tracked;
 use super::super::{Configs, Plan};
 use super::Rollouts;
 use crate::opamp::LiveAgent;
@@ -39,12 +39,19 @@ impl Rollouts {
     }
 
     /// The connected agents that the rollout could release, in an order that spreads a batch over the fleet.
-    pub(super) async fn candidates(&self, id: AssignmentId, target: RevisionId) -> Vec<(InstanceUid, bool)> {
-        let server = self.server.clone();
+    pub(super) async fn candidates(
+        &self,
+        id: AssignmentId,
+        slot: Slot,
+        target: RevisionId,
+    ) -> Vec<(InstanceUid, bool)> {
+        let (server, configs) = (self.server.clone(), self.configs.clone());
         let look = move || {
             let mut found = Vec::new();
             server.agents().for_each(|agent| {
-                if let Some(is_well) = is_candidate(agent, id, target) {
+                if let Some(is_well) =
+                    configs.tracked(agent, slot).and_then(|tracked| is_candidate(agent, &tracked, id, target))
+                {
                     found.push((spread(agent.instance_uid(), id), agent.instance_uid(), is_well));
                 }
             });
@@ -55,12 +62,12 @@ impl Rollouts {
     }
 
     /// Ends the clearing of an assignment once everybody who had something from it gave it back.
-    pub(super) async fn clear(&self, id: AssignmentId) -> Result<(), StoreError> {
+    pub(super) async fn clear(&self, id: AssignmentId, slot: Slot) -> Result<(), StoreError> {
         let mut open = false;
         self.server.agents().for_each(|agent| {
-            let desired = agent.data().placed().as_ref().map(|placed| placed.desired);
+            let desired = self.configs.tracked(agent, slot).map(|tracked| tracked.desired);
             if desired == Some(Desired::Clear(id)) {
-                let standing = self.configs.standing(agent);
+                let standing = self.configs.standing(agent, slot);
                 open |= !matches!(
                     standing,
                     Some((Standing::Applied | Standing::Failed | Standing::Unanswered, _))
@@ -85,6 +92,7 @@ impl Rollouts {
         self.store.delete_assignment(id, entry).await?;
         let mut next = Plan::clone(&configs.plan());
         next.remove(id);
+        next.learn(&self.store).await?;
         configs.set_plan(next);
         self.hub.assignments_changed([id]);
         Configs::decide_all(&self.server).await;
@@ -94,11 +102,11 @@ impl Rollouts {
 
 /// Whether a rollout could release an agent: it is this assignment's, takes configurations, is heard, and is to run
 /// something else so far. The value: whether it is well.
-fn is_candidate(agent: &LiveAgent, id: AssignmentId, target: RevisionId) -> Option<bool> {
+fn is_candidate(agent: &LiveAgent, tracked: &Tracked, id: AssignmentId, target: RevisionId) -> Option<bool> {
     let data = agent.data();
-    let desired = data.placed().as_ref().map(|placed| placed.desired)?;
+    let desired = tracked.desired;
     let is_its = desired.assignment() == Some(id) && desired.revision() != Some(target);
-    let takes = agent.read(|session| session.capabilities().has(Bit::AcceptsRemoteConfig));
+    let takes = tracked.is_capable();
     (is_its && takes && !data.is_silent()).then(|| data.health() != Some(false))
 }
 

@@ -43,9 +43,9 @@ impl Rollouts {
         let mut fresh = Vec::new();
         if !known && assignment.settled == Some(target) {
             let all = live(&self.server);
-            let released = all
-                .iter()
-                .filter_map(|agent| Some((agent.instance_uid(), at_once(agent, assignment, target)?)));
+            let released = all.iter().filter_map(|agent| {
+                Some((agent.instance_uid(), at_once(&self.configs, agent, assignment, target)?))
+            });
             fresh.extend(released);
         }
         for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.revision == target) {
@@ -57,7 +57,9 @@ impl Rollouts {
         }
         let places = match known || assignment.settled == Some(target) {
             true => HashMap::new(),
-            false => self.store.agent_places(fresh.iter().map(|(uid, _)| *uid).collect()).await?,
+            false => {
+                self.store.slot_places(assignment.slot, fresh.iter().map(|(uid, _)| *uid).collect()).await?
+            }
         };
         for (uid, grant) in fresh {
             rollout.release(uid, &Grant { at: UnixMillis(grant.at.0.max(self.started.0)), ..grant });
@@ -66,7 +68,7 @@ impl Rollouts {
                 rollout.hear(uid, Standing::Applied, None);
             }
             if let Some(agent) = self.server.agents().get(uid)
-                && let Some((standing, healthy)) = self.configs.standing(&agent)
+                && let Some((standing, healthy)) = self.configs.standing(&agent, assignment.slot)
             {
                 rollout.hear(uid, standing, healthy);
             }

@@ -26,12 +26,11 @@ impl Rollouts {
         };
         let live = |uid| {
             let agent = self.server.agents().get(uid)?;
-            let placed = agent.data().placed();
-            placed.as_ref().map(|placed| placed.place.reason.clone())
+            self.configs.tracked(&agent, assignment.slot).map(|tracked| tracked.place.reason)
         };
         let said = left.or_else(|| {
             let uid = fault.agent?;
-            self.faults.get(&uid).cloned().or_else(|| live(uid))
+            self.faults.get(&(uid, assignment.slot)).cloned().or_else(|| live(uid))
         });
         let text = said.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
             FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::assignment::DEFAULT_BATCH_PERCENT;
-use model::{Assignment, AssignmentId, AssignmentState, Role, Selector};
+use model::{Assignment, AssignmentId, AssignmentState, Role, Selector, Slot};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -65,12 +65,13 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let NewAssignment { config, revision, selector: text, priority, batch_percent } = new;
-    let (row, number) = revision_of(&context, &config, revision).await?;
+    let (row, slot) = revision_of(&context, &config, revision).await?;
     let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
-    let told = json!({ "config": config, "revision": number, "selector": text, "priority": priority,
+    let told = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT) });
     let rollout = NewRollout {
         config: row.config,
+        slot,
         revision: row.id,
         selector: selector(&text)?,
         priority,
@@ -178,10 +179,10 @@ pub(super) async fn revision_of(
     context: &Context,
     config: &str,
     number: Option<u32>,
-) -> Result<(RevisionRow, u32), ApiError> {
+) -> Result<(RevisionRow, Slot), ApiError> {
     let row = context.store.config(config).await?.ok_or_else(|| unknown_config(config))?;
-    let Some(number) = number else { return Ok((row.latest.clone(), row.latest.number)) };
-    let found = context.store.revision(row.id, number).await?.map(|(row, _)| (row, number));
+    let Some(number) = number else { return Ok((row.latest, row.slot)) };
+    let found = context.store.revision(row.id, number).await?.map(|(revision, _)| (revision, row.slot));
     found.ok_or_else(|| ApiError::not_found(format!("{config} has no revision {number}")))
 }
 

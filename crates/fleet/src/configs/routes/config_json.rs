@@ -147,6 +147,8 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
             && matches!(count.state, ConfigState::InSync | ConfigState::Drifted)
     };
     let mut status = AssignmentStatus::default();
+    status.kind = one.slot.kind().to_owned();
+    status.version = known.and_then(|known| known.version());
     status.unhealthy = counts.iter().filter(has_applied).map(|count| count.unhealthy).sum();
     status.rollout_batch_percent = Some(one.rollout_percent.into());
     status.assignment = AssignmentJson {
@@ -205,7 +207,13 @@ fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) 
     }
     // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
     if one.state != AssignmentState::Clearing {
-        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible);
+        // `matches` judges by capabilities alone, not by platforms or signals.
+        let unsuited = if one.slot == model::Slot::Config {
+            0
+        } else {
+            progress.incapable.saturating_sub(matches.incapable)
+        };
+        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsuited);
         progress.offline += missing.min(offline);
         progress.waiting += missing.saturating_sub(offline);
         progress.eligible += missing;

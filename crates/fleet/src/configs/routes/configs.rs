@@ -151,6 +151,7 @@ pub(super) async fn change(
     LargeBody(patch): LargeBody<ConfigPatch>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
+    only_config(&name)?;
     let description = text(&context, "description", patch.description)?;
     let entry = caller.entry("config.describe", format!("config/{name}"));
     let changed = context.store.describe_config(&name, description, version.0, entry).await?;
@@ -171,6 +172,7 @@ pub(super) async fn remove(
     version: IfMatch,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
+    only_config(&name)?;
     let entry = caller.entry("config.delete", format!("config/{name}"));
     done(context.store.delete_config(&name, version.0, entry).await?, &name)?;
     context.hub.configs_changed([name]);
@@ -210,6 +212,7 @@ pub(super) async fn add_revision(
     LargeBody(new): LargeBody<NewRevision>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
+    only_config(&name)?;
     let NewRevision { message, files, based_on } = new;
     let files = accepted(&context, files)?;
     let new = revision(&caller, text(&context, "message", message)?, &files);
@@ -279,7 +282,8 @@ fn mask_for(caller: &Caller, files: &mut [File]) {
 }
 
 pub(super) async fn find(context: &Context, name: &str) -> Result<ConfigRow, ApiError> {
-    context.store.config(name).await?.ok_or_else(|| unknown(name))
+    let row = context.store.config(name).await?;
+    row.filter(|row| !matches!(row.slot, model::Slot::Package(_))).ok_or_else(|| unknown(name))
 }
 
 /// A revision of a configuration by its number.
@@ -327,7 +331,12 @@ fn revision(caller: &Caller, message: String, files: &ConfigFiles) -> store::New
     }
 }
 
-pub(super) fn config_name(name: String) -> Result<String, ApiError> {
+/// Refuses the resource name of a package or connection profile, which have their own routes.
+pub(super) fn only_config(name: &str) -> Result<(), ApiError> {
+    if name.contains('/') { Err(unknown(name)) } else { Ok(()) }
+}
+
+pub(crate) fn config_name(name: String) -> Result<String, ApiError> {
     let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_' | '-');
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit());
     match begins && name.len() <= 63 && name.chars().all(is_inner) {

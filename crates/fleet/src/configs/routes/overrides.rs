@@ -30,7 +30,9 @@ pub(super) async fn pin(
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;
     known_agent(&context, uid).await?;
-    let (row, number) = revision_of(&context, &config, revision).await?;
+    super::configs::only_config(&config)?;
+    let (row, _) = revision_of(&context, &config, revision).await?;
+    let number = row.number;
     let entry = caller.entry("agent.pin", format!("agent/{uid}"));
     let entry = entry.with(None, Some(json!({ "config": config, "revision": number })));
     let to = Override { uid, revision: row.id, created_by: caller.name(), created_at: clock::now() };
@@ -62,7 +64,7 @@ pub(super) async fn unpin(
     }
 }
 
-async fn known_agent(context: &Context, uid: InstanceUid) -> Result<(), ApiError> {
+pub(super) async fn known_agent(context: &Context, uid: InstanceUid) -> Result<(), ApiError> {
     let binding = context.store.agent_binding(uid).await?;
     binding.map(drop).ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))
 }

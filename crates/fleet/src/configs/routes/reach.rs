@@ -1,12 +1,13 @@
 //! Whom an assignment reaches: its agents as they are, and a preview of those that it would have.
 
 use api::assignments::{
-    AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent, PreviewRequest, RevisionRef,
+    AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
+    PreviewRequest, RevisionRef,
 };
 use axum::Json;
 use axum::extract::State;
-use model::ConfigState;
 use model::assignment::{DEFAULT_BATCH_PERCENT, rollout::batch_size};
+use model::{ConfigState, Slot};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
@@ -14,6 +15,7 @@ use store::{AgentQuery, PreviewOutcome};
 
 use super::assignments::{find, percent, revision_of, selector};
 use crate::configs::Plan;
+use crate::configs::preview::Proposal;
 use crate::context::Context;
 
 /// Lists the agents governed by an assignment.
@@ -35,6 +37,7 @@ pub(super) async fn agents(
     })?;
     let query = AgentQuery {
         assignment: Some(found.id),
+        slot: found.slot,
         config_state: state.filter(|state| *state != ConfigState::Unmanaged),
         waiting: state == Some(ConfigState::Unmanaged),
         cursor: parameters
@@ -42,7 +45,17 @@ pub(super) async fn agents(
         limit: parameters.limit()?,
         ..AgentQuery::default()
     };
-    let page = context.fleet.list(query).await?;
+    let mut page = context.fleet.list(query).await?;
+    if found.slot != Slot::Config {
+        let uids = page.items.iter().filter_map(|agent| agent.instance_uid.parse().ok()).collect();
+        let mut places = context.store.slot_places(found.slot, uids).await?;
+        for agent in &mut page.items {
+            let place = agent.instance_uid.parse().ok().and_then(|uid| places.remove(&uid));
+            let state = place.and_then(|place| agent_assignment(&plan, &place)).unwrap_or_default();
+            (agent.config.state, agent.config.revision, agent.config.reason) =
+                (state.state, state.revision, state.reason);
+        }
+    }
     let goal = found.goal().and_then(|id| plan.revision(id)).map(|known| known.number);
     let items = page.items.into_iter().map(|agent| AssignedAgent {
         released: agent.config.revision.is_some() && agent.config.revision == goal,
@@ -68,17 +81,16 @@ pub(super) async fn preview(
 ) -> Result<Json<Preview>, ApiError> {
     let PreviewRequest { config, revision, selector: text, priority, batch_percent, assignment, limit } =
         request;
-    let (row, _) = revision_of(&context, &config, revision).await?;
+    let (row, slot) = revision_of(&context, &config, revision).await?;
     let plan = context.configs.plan();
     let like = assignment.as_deref().map(|id| find(&plan, id)).transpose()?;
     let percent =
         percent(batch_percent)?.or(like.map(|one| one.batch_percent)).unwrap_or(DEFAULT_BATCH_PERCENT);
     let priority = priority.or(like.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);
-    let found = context
-        .configs
-        .preview(like.map(|one| one.id), &selector(&text)?, priority, Some(row.id), limit)
-        .await?;
+    let selector = selector(&text)?;
+    let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
+    let found = context.configs.preview(proposal, row.id, limit).await?;
     let batches = match found.gets {
         0 => 0,
         gets => gets.div_ceil(batch_size(gets, percent)),
@@ -93,19 +105,20 @@ pub(super) async fn preview(
         overridden: found.overridden,
         batches: u32::try_from(batches).unwrap_or(u32::MAX),
         total: found.matched,
-        agents: found.agents.into_iter().map(|agent| preview_agent(&plan, agent)).collect(),
+        agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent)).collect(),
     }))
 }
 
-fn preview_agent(plan: &Plan, agent: store::PreviewAgent) -> PreviewAgent {
+fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent) -> PreviewAgent {
     let said = |text: String| (!text.is_empty()).then_some(text);
     let (outcome, reason) = match agent.outcome {
         PreviewOutcome::Gets => ("gets", None),
         PreviewOutcome::Has => ("has it", None),
         PreviewOutcome::Offline => ("offline", Some("receives it on reconnect".to_owned())),
-        PreviewOutcome::NotConfigurable => {
-            ("not configurable", Some("the agent does not accept remote configuration".to_owned()))
+        PreviewOutcome::NotConfigurable if slot.accepted_by(agent.capabilities) => {
+            ("not configurable", Some("no build for its os.type and host.arch".to_owned()))
         }
+        PreviewOutcome::NotConfigurable => ("not configurable", Some(slot.refusal().to_owned())),
         PreviewOutcome::Overridden => ("overridden", Some("pinned to a revision".to_owned())),
         PreviewOutcome::Outranked(id) => ("outranked", Some(format!("assignment {id} takes precedence"))),
     };
@@ -121,4 +134,35 @@ fn preview_agent(plan: &Plan, agent: store::PreviewAgent) -> PreviewAgent {
         now: now.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
         state,
     }
+}
+
+/// Lists the packages and connection profiles that are assigned to an agent.
+#[utoipa::path(get, path = "/agents/{uid}/assignments", operation_id = "list_agent_assignments", tag = "assignments",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")),
+    responses((status = OK, description = "Each with its state on the agent.", body = AgentAssignmentList)))]
+pub(super) async fn of_agent(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(uid): PathPart,
+) -> Result<Json<AgentAssignmentList>, ApiError> {
+    let uid = crate::context::instance_uid(&uid)?;
+    super::overrides::known_agent(&context, uid).await?;
+    let (places, plan) = (context.store.agent_slots(uid).await?, context.configs.plan());
+    Ok(Json(AgentAssignmentList {
+        items: places.iter().filter_map(|place| agent_assignment(&plan, place)).collect(),
+    }))
+}
+
+fn agent_assignment(plan: &Plan, place: &model::Place) -> Option<AgentAssignment> {
+    let assignment = plan.assignment(place.assignment?)?;
+    let released = place.revision.and_then(|id| plan.revision(id));
+    Some(AgentAssignment {
+        assignment: assignment.id.to_string(),
+        kind: assignment.slot.kind().to_owned(),
+        config: plan.revision(assignment.goal()?)?.config.clone(),
+        revision: released.map(|known| known.number),
+        version: released.and_then(|known| known.version()),
+        state: place.state.as_str().to_owned(),
+        reason: (!place.reason.is_empty()).then(|| plan.secrets.mask(&place.reason)),
+    })
 }

@@ -1,0 +1,223 @@
+//! Packages and connection settings for one live agent: which assignment wins each slot, what the session offers, and
+//! how far the agent is. `decide` does the same for the configuration, and the rollout task sees both as [`Tracked`].
+
+mod connection;
+mod packages;
+mod shared;
+
+use std::sync::Arc;
+
+use model::assignment::{Desired, Standing};
+use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
+use opamp_proto::Part;
+use opamp_proto::server::{ConnectionOffer, PackagesOffer};
+use opamp_server::StatusReport;
+
+use super::placed::Placed;
+use super::{Configs, News, Plan};
+use crate::opamp::{LiveAgent, OfferedCredential};
+
+/// Kept with an agent that has such an assignment or a credential, or that reported a status for either.
+#[derive(Debug, Default)]
+pub(crate) struct Offers {
+    slots: Vec<Assigned>,
+    /// Whether the assignments have been matched in this session.
+    matched: bool,
+    settings: connection::Status,
+    packages: packages::Statuses,
+    pub(crate) credential: Option<Arc<OfferedCredential>>,
+}
+
+/// A slot that an assignment has won.
+#[derive(Debug)]
+struct Assigned {
+    slot: Slot,
+    winner: AssignmentId,
+    tracked: Tracked,
+}
+
+/// An agent's state in one slot, as a rollout sees it.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Tracked {
+    pub(super) desired: Desired,
+    pub(super) place: Place,
+    /// `None` while nothing is released to it.
+    pub(super) standing: Option<Standing>,
+    /// Whether it was healthy when `desired` last changed.
+    pub(super) was_healthy: bool,
+}
+
+impl Tracked {
+    const UNMANAGED: Self =
+        Self { desired: Desired::Unmanaged, place: Place::UNMANAGED, standing: None, was_healthy: true };
+
+    /// Whether the agent can take what the assignment rolls out.
+    pub(super) fn is_capable(&self) -> bool {
+        self.place.state != ConfigState::NotConfigurable
+    }
+
+    fn record(&mut self, outcome: Outcome) {
+        let (state, standing, reason) = match outcome {
+            _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
+            // Nothing can be expected of such an agent, so no rollout waits for it.
+            Outcome::Incapable(why) => (ConfigState::NotConfigurable, Some(Standing::Applied), why),
+            Outcome::Unreleased => (ConfigState::Unmanaged, None, "not released to this agent".into()),
+            Outcome::Unreported => {
+                (ConfigState::Offered, Some(Standing::Applied), "the agent reports no status".into())
+            }
+            Outcome::Offered => (ConfigState::Offered, Some(Standing::Waiting), String::new()),
+            Outcome::Applying(progress) => (ConfigState::Applying, Some(Standing::Applying), progress),
+            Outcome::Applied => (ConfigState::InSync, Some(Standing::Applied), String::new()),
+            Outcome::Failed(error) => (ConfigState::Failed, Some(Standing::Failed), error),
+        };
+        self.standing = standing;
+        self.place =
+            Place { state, assignment: self.desired.assignment(), revision: self.desired.revision(), reason };
+    }
+}
+
+/// What became of the revision that an agent should have.
+#[derive(Debug, Clone, Default, PartialEq)]
+enum Outcome {
+    Incapable(String),
+    Unreleased,
+    /// Offered to an agent that lacks the capability to report a status.
+    Unreported,
+    #[default]
+    Offered,
+    Applying(String),
+    Applied,
+    Failed(String),
+}
+
+/// What the offers to all agents have in common.
+#[derive(Debug, Default)]
+pub(super) struct Common {
+    /// Whether the server's public address uses TLS.
+    tls: bool,
+    connections: shared::Shared<ConnectionOffer>,
+    packages: shared::Shared<PackagesOffer>,
+}
+
+impl Common {
+    pub(super) fn new(tls: bool) -> Self {
+        Self { tls, ..Self::default() }
+    }
+}
+
+impl Offers {
+    /// Finds the winning assignment of each slot. Returns the slots whose stored state may be stale.
+    fn rematch(&mut self, agent: &LiveAgent, plan: &Plan) -> Vec<Slot> {
+        let placed = agent.data().placed();
+        let attributes =
+            agent.read(|session| placed.as_deref().unwrap_or(&Placed::new()).attributes(session));
+        drop(placed);
+        self.packages.set_platform(&attributes);
+        let (mut before, mut lost) = (std::mem::take(&mut self.slots), Vec::new());
+        for &slot in plan.offer_slots() {
+            let known =
+                before.iter().position(|one| one.slot == slot).map(|at| before.swap_remove(at).tracked);
+            match plan.winner(slot, agent.instance_uid(), &attributes).filter(|_| agent.data().is_approved())
+            {
+                Some(winner) => {
+                    self.slots.push(Assigned { slot, winner, tracked: known.unwrap_or(Tracked::UNMANAGED) })
+                }
+                None if known.is_some() || !self.matched => lost.push(slot),
+                None => {}
+            }
+        }
+        self.slots.shrink_to_fit();
+        self.matched = true;
+        lost
+    }
+}
+
+impl Configs {
+    /// Takes the statuses from a report and brings the agent's offers up to date. `rematch`: selectors may match
+    /// differently now. The plan is read under the agent's lock, so an older plan never overwrites a newer one.
+    pub(super) fn update_offers(&self, agent: &LiveAgent, report: Option<&StatusReport<'_>>, rematch: bool) {
+        let changed = |part| report.filter(|report| report.changed().contains(part))?.raw(part);
+        let (settings, packages) = (changed(Part::ConnectionSettingsStatus), changed(Part::PackageStatuses));
+        let mut guard = agent.data().offers();
+        let is_idle = guard.is_none() && settings.is_none() && packages.is_none();
+        if is_idle && !(rematch && self.plan().has_offers()) {
+            return;
+        }
+        let (offers, plan) = (&mut **guard.get_or_insert_default(), self.plan());
+        if let Some(status) = settings {
+            offers.settings = connection::Status::decode(status, &plan);
+        }
+        if let Some(statuses) = packages {
+            offers.packages.update(statuses, agent, &plan);
+        }
+        // Without its attributes an agent would be offered a set that lacks most of its packages.
+        if agent.read(|session| session.part(Part::Description).is_none()) {
+            return;
+        }
+        if rematch || !offers.matched {
+            for slot in offers.rematch(agent, &plan) {
+                self.notify(agent, slot, &Tracked::UNMANAGED, false);
+            }
+        }
+        for Assigned { slot, winner, tracked } in &mut offers.slots {
+            let before = tracked.clone();
+            tracked.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
+            if tracked.desired != before.desired {
+                tracked.was_healthy = agent.data().health() != Some(false);
+            }
+            let capabilities = agent.read(|session| session.capabilities());
+            let goal = plan.assignment(*winner).and_then(model::Assignment::goal);
+            tracked.record(match *slot {
+                slot if !slot.accepted_by(capabilities) => Outcome::Incapable(slot.refusal().into()),
+                Slot::Package(_) => offers.packages.outcome(&plan, tracked.desired, goal, capabilities),
+                slot => offers.settings.outcome(&plan, slot, (tracked.desired, goal), capabilities),
+            });
+            if *tracked != before || changed(Part::Health).is_some() {
+                self.notify(agent, *slot, tracked, tracked.place != before.place);
+            }
+        }
+        connection::offer(agent, offers, &plan, &self.offers);
+        packages::offer(agent, offers, &plan, &self.offers);
+    }
+
+    fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, moved: bool) {
+        let news = News {
+            place: tracked.place.clone(),
+            standing: tracked.standing,
+            healthy: agent.data().health(),
+            was_healthy: tracked.was_healthy,
+            fault: None,
+            reports_anew: false,
+            progressed: moved && tracked.standing == Some(Standing::Applying),
+        };
+        self.note((agent.instance_uid(), slot), news);
+    }
+
+    /// An agent's state in a slot; `None` if no assignment or override concerns it.
+    pub(super) fn tracked(&self, agent: &LiveAgent, slot: Slot) -> Option<Tracked> {
+        if slot != Slot::Config {
+            let offers = agent.data().offers();
+            return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
+        }
+        let guard = agent.data().placed();
+        let (placed, plan) = (guard.as_ref()?, self.plan());
+        let standing = agent.read(|session| placed.standing(&plan, session));
+        Some(Tracked {
+            desired: placed.desired,
+            place: placed.place.clone(),
+            standing,
+            was_healthy: placed.was_healthy,
+        })
+    }
+}
+
+/// If the agent failed to install this version for this assignment, forgets the failure and sends the offer again.
+pub(super) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, revision: RevisionId) -> bool {
+    let mut guard = agent.data().offers();
+    let offers = guard.as_mut().filter(|offers| offers.slots.iter().any(|one| one.winner == id));
+    let failed = offers.is_some_and(|offers| offers.packages.forget_failure(plan, revision));
+    if failed {
+        agent.retry_packages();
+    }
+    failed
+}

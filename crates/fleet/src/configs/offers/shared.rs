@@ -1,0 +1,29 @@
+//! Interning of offers: agents that are offered the same bytes share one copy.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+
+/// How many distinct offers are remembered.
+const CAPACITY: usize = 64;
+
+/// The most recently used offers.
+#[derive(Debug)]
+pub(super) struct Shared<T>(Mutex<VecDeque<Weak<T>>>);
+
+impl<T> Default for Shared<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T: PartialEq> Shared<T> {
+    /// An equal offer that another agent holds, or else this one.
+    pub(super) fn intern(&self, offer: Arc<T>) -> Arc<T> {
+        let mut recent = server_base::lock(&self.0);
+        let at = recent.iter().position(|known| known.upgrade().is_some_and(|known| known == offer));
+        let offer = at.and_then(|at| recent.remove(at)?.upgrade()).unwrap_or(offer);
+        recent.push_front(Arc::downgrade(&offer));
+        recent.truncate(CAPACITY);
+        offer
+    }
+}

@@ -1,0 +1,48 @@
+//! What `muster packages` and `muster connections` share: starting and showing the rollouts of a resource.
+
+use api::Client;
+use api::assignments::{AssignmentQuery, AssignmentStatus};
+
+use super::assign::{self, Goal};
+use super::{reach, rollout};
+use crate::cli::{AssignmentsCreate, Global, RolloutArgs, RolloutOptions, Target};
+use crate::context::client;
+use crate::failure::Failure;
+
+async fn assignments(client: &Client, resource: &str) -> Result<Vec<AssignmentStatus>, Failure> {
+    let query = AssignmentQuery { config: Some(resource.to_owned()), limit: Some(500), ..Default::default() };
+    Ok(client.assignment_statuses(&query).await?.items)
+}
+
+/// Moves the resource's assignment with this selector to `revision`, or creates that assignment.
+pub(super) async fn roll_out(
+    resource: String,
+    revision: u32,
+    options: RolloutOptions,
+    global: &Global,
+) -> Result<(), Failure> {
+    let RolloutOptions { reach, priority, batch_percent, consent, waiting, output, connection } = options;
+    let selector = reach::selector(&reach)?;
+    let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
+        assign::is_same(&selector, &one.selector) && priority.is_none_or(|priority| priority == one.priority)
+    });
+    let Some(one) = existing else {
+        let target = Target { config: resource, revision: Some(revision), reach, priority, batch_percent };
+        return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
+            .await;
+    };
+    let args = RolloutArgs { id: one.id.clone(), batch_percent, consent, waiting, output, connection };
+    assign::set_revision(args, Goal::Number(revision), global).await
+}
+
+/// The progress of each of the resource's assignments.
+pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Failure> {
+    let line = |one: &AssignmentStatus| {
+        let pause =
+            one.pause.as_ref().map(|pause| format!("\n  {}", rollout::pause_text(pause))).unwrap_or_default();
+        let selector = reach::selector_text(&one.selector);
+        format!("assignment/{} ({selector}) is {}: {}{pause}", one.id, one.state, rollout::progress(one))
+    };
+    let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();
+    Ok(if lines.is_empty() { "Not assigned to any agents.".to_owned() } else { lines.join("\n") })
+}

@@ -1,0 +1,127 @@
+//! The blob store's file backend, for large content: one immutable, unencrypted file per SHA-256. An upload is streamed
+//! to a temporary file and renamed once it is on disk. The database decides which files are in use.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::StreamExt;
+use sha2::{Digest, Sha256};
+use store::Store;
+use tempfile::{NamedTempFile, TempPath};
+use tokio::fs;
+use tokio::io::{AsyncWriteExt, BufWriter};
+use tokio::sync::{RwLock, RwLockReadGuard};
+
+use crate::http::problem::ApiError;
+
+/// Where the files are, relative to the data directory.
+pub const DIRECTORY: &str = "blobs/sha256";
+const UPLOADS: &str = "blobs/uploads";
+/// How long an upload may send nothing.
+const STALL: Duration = Duration::from_secs(60);
+
+/// Whether `text` is a SHA-256 in lowercase hexadecimal, and so a blob's file name.
+pub fn is_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// The file blobs of one data directory. Clones share them.
+#[derive(Debug, Clone)]
+pub struct FileBlobs {
+    data_dir: PathBuf,
+    /// Held exclusively by garbage collection.
+    collecting: Arc<RwLock<()>>,
+    /// Each running download holds a clone, which counts them.
+    pub(super) downloads: Arc<()>,
+}
+
+/// A complete upload. Dropping it deletes the file.
+#[derive(Debug)]
+pub struct Upload {
+    path: TempPath,
+    /// SHA-256 of the content, in hexadecimal.
+    pub sha256: String,
+    /// Size in bytes.
+    pub size: u64,
+}
+
+impl FileBlobs {
+    /// Opens the store and discards uploads that a crash interrupted. The caller must own the data directory.
+    pub fn open(data_dir: &Path) -> Self {
+        let _ = std::fs::remove_dir_all(data_dir.join(UPLOADS));
+        Self { data_dir: data_dir.to_owned(), collecting: Arc::default(), downloads: Arc::default() }
+    }
+
+    pub(super) fn path(&self, sha256: &str) -> PathBuf {
+        self.data_dir.join(DIRECTORY).join(sha256)
+    }
+
+    /// Streams a request body of at most `limit` bytes to disk.
+    pub async fn receive(&self, body: Body, limit: u64) -> Result<Upload, ApiError> {
+        let too_large = || ApiError::too_large(usize::try_from(limit).unwrap_or(usize::MAX));
+        if axum::body::HttpBody::size_hint(&body).lower() > limit {
+            return Err(too_large());
+        }
+        let uploads = self.data_dir.join(UPLOADS);
+        fs::create_dir_all(&uploads).await.map_err(disk_error)?;
+        let (file, path) = NamedTempFile::new_in(uploads).map_err(disk_error)?.into_parts();
+        let mut file = BufWriter::with_capacity(256 * 1024, fs::File::from_std(file));
+        let (mut chunks, mut digest, mut size) = (body.into_data_stream(), Sha256::new(), 0);
+        let stalled = |_| ApiError::malformed("the upload stalled for 60 s; nothing was stored");
+        while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(stalled)? {
+            let chunk =
+                chunk.map_err(|error| ApiError::malformed(format!("the upload was interrupted: {error}")))?;
+            size += chunk.len() as u64;
+            if size > limit {
+                return Err(too_large());
+            }
+            digest.update(&chunk);
+            file.write_all(&chunk).await.map_err(disk_error)?;
+        }
+        file.flush().await.map_err(disk_error)?;
+        file.get_ref().sync_all().await.map_err(disk_error)?;
+        Ok(Upload { path, sha256: hex::encode(digest.finalize()), size })
+    }
+
+    /// Moves an upload into the store, durably. Hold the guard until the database refers to the blob.
+    pub async fn commit(&self, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
+        let guard = self.collecting.read().await;
+        let directory = self.data_dir.join(DIRECTORY);
+        fs::create_dir_all(&directory).await.map_err(disk_error)?;
+        upload.path.persist(self.path(&upload.sha256)).map_err(|error| disk_error(error.error))?;
+        for parent in [directory, self.data_dir.join("blobs"), self.data_dir.clone()] {
+            fs::File::open(parent).await.map_err(disk_error)?.sync_all().await.map_err(disk_error)?;
+        }
+        Ok(guard)
+    }
+
+    /// Deletes the files that nothing refers to. A failure is logged, and the next call tries again.
+    pub async fn collect_garbage(&self, store: &Store) {
+        let _exclusive = self.collecting.write().await;
+        let collect = async {
+            let used = store.file_blobs().await.map_err(io::Error::other)?;
+            let mut entries = fs::read_dir(self.data_dir.join(DIRECTORY)).await?;
+            while let Some(entry) = entries.next_entry().await? {
+                if entry.file_name().to_str().is_some_and(|name| is_digest(name) && !used.contains(name)) {
+                    fs::remove_file(entry.path()).await?;
+                }
+            }
+            io::Result::Ok(())
+        };
+        if let Err(error) = collect.await {
+            tracing::warn!(%error, "cannot delete unused blobs");
+        }
+    }
+}
+
+fn disk_error(error: io::Error) -> ApiError {
+    match error.kind() {
+        io::ErrorKind::StorageFull => {
+            ApiError::unavailable("the server's disk is full; nothing was stored", STALL)
+        }
+        _ => ApiError::internal(&error),
+    }
+}
