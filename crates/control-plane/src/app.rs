@@ -69,12 +69,15 @@ impl App {
         let Ready { store, sealer, certificates, first_start, restored_at } = setup::prepare(&config).await?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
         let settings = fleet::Settings {
+            terminates_tls: certificates.is_some(),
             max_agents: config.max_agents,
             max_message: config.max_message,
             trusted_proxies: config.trusted_proxies.clone(),
             write_behind: config.write_behind,
             agent_expiry: config.agent_expiry,
             rollout_patience: config.rollout_patience,
+            blobs: server_base::blobs::files::FileBlobs::open(&config.data_dir),
+            public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;
         let hosting = hosting::Runtime::load(

@@ -17,7 +17,12 @@ const PERIOD: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Records a restart and then sends the commands; its id.
-async fn begin(server: &Server<Endpoint>, uids: Vec<InstanceUid>, timeout: Duration, entry: AuditEntry) -> Result<i64, StoreError> {
+async fn begin(
+    server: &Server<Endpoint>,
+    uids: Vec<InstanceUid>,
+    timeout: Duration,
+    entry: AuditEntry,
+) -> Result<i64, StoreError> {
     let endpoint = server.handler();
     // The start times to compare with must be stored first.
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, endpoint.outgoing.flush()).await;
@@ -26,7 +31,9 @@ async fn begin(server: &Server<Endpoint>, uids: Vec<InstanceUid>, timeout: Durat
         let state = match server.agents().get(uid) {
             None => "offline",
             Some(agent) if !agent.data().is_approved() => "unapproved",
-            Some(agent) if !agent.read(|session| session.capabilities().has(AcceptsRestartCommand)) => "unsupported",
+            Some(agent) if !agent.read(|session| session.capabilities().has(AcceptsRestartCommand)) => {
+                "unsupported"
+            }
             Some(agent) => {
                 live.push(agent);
                 REQUESTED

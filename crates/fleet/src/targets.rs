@@ -10,10 +10,16 @@ use store::Store;
 use store::trust::TrustRow;
 
 /// Each agent once. `replaced`: a selector also matches agents that were replaced.
-pub(crate) async fn resolve(store: &Store, agents: Option<Vec<String>>, selector: Option<String>, replaced: bool) -> Result<Vec<InstanceUid>, ApiError> {
+pub(crate) async fn resolve(
+    store: &Store,
+    agents: Option<Vec<String>>,
+    selector: Option<String>,
+    replaced: bool,
+) -> Result<Vec<InstanceUid>, ApiError> {
     match (agents, selector) {
         (Some(agents), None) => {
-            let uids: Result<BTreeSet<InstanceUid>, InvalidUid> = agents.iter().map(|text| text.parse()).collect();
+            let uids: Result<BTreeSet<InstanceUid>, InvalidUid> =
+                agents.iter().map(|text| text.parse()).collect();
             let uids = uids.map_err(|error| ApiError::parameter("agents", error.to_string()))?;
             for uid in &uids {
                 known(store, *uid).await?;
@@ -21,7 +27,8 @@ pub(crate) async fn resolve(store: &Store, agents: Option<Vec<String>>, selector
             Ok(uids.into_iter().collect())
         }
         (None, Some(text)) => {
-            let selector = Selector::parse(&text).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
+            let selector =
+                Selector::parse(&text).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
             Ok(store.target_agents(selector, replaced).await?)
         }
         _ => Err(ApiError::parameter("selector", "give exactly one of agents and selector")),

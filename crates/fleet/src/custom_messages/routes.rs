@@ -32,7 +32,12 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     params(("uid" = String, Path, description = "The agent's instance_uid."),
         ("after" = Option<u64>, Query, description = "Only messages with a higher sequence number.")),
     responses((status = OK, description = "At most 100 messages, with stored secrets masked.", body = CustomMessageList)))]
-async fn list(State(context): State<Context>, caller: Caller, PathPart(uid): PathPart, parameters: Parameters) -> Result<Json<CustomMessageList>, ApiError> {
+async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(uid): PathPart,
+    parameters: Parameters,
+) -> Result<Json<CustomMessageList>, ApiError> {
     caller.require(Role::Operator)?;
     let after = parameters.only(&["after"])?.parse("after", "a sequence number", |text| text.parse().ok())?;
     let uid = instance_uid(&uid)?;
@@ -45,7 +50,12 @@ async fn list(State(context): State<Context>, caller: Caller, PathPart(uid): Pat
 #[utoipa::path(post, path = "/agents/{uid}/custom-messages", operation_id = "send_custom_message", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")), request_body = NewCustomMessage,
     responses((status = ACCEPTED, description = "The queued message.", body = CustomMessage)))]
-async fn send(State(context): State<Context>, caller: Caller, PathPart(uid): PathPart, LargeBody(new): LargeBody<NewCustomMessage>) -> Result<(StatusCode, Json<CustomMessage>), ApiError> {
+async fn send(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(uid): PathPart,
+    LargeBody(new): LargeBody<NewCustomMessage>,
+) -> Result<(StatusCode, Json<CustomMessage>), ApiError> {
     caller.require(Role::Operator)?;
     let (uid, message) = (instance_uid(&uid)?, validate(new)?);
     targets::known(&context.store, uid).await?;
@@ -57,12 +67,20 @@ async fn send(State(context): State<Context>, caller: Caller, PathPart(uid): Pat
     let capability = message.capability.clone();
     let details = json!({ "capability": capability, "type": message.r#type, "size": message.data.len() });
     // Audited first: a message cannot be recalled if the audit log then fails.
-    context.store.record_action(caller.entry("agent.send", format!("agent/{uid}")).with(None, Some(details))).await?;
-    let logged = context.server.handler().custom_messages.send(&agent, message).map_err(|error| match error {
-        SendError::Unsupported => ApiError::conflict(format!("agent {uid} has not announced the custom capability {capability:?}")),
-        SendError::QueueFull => ApiError::unavailable("the agent's message queue is full", Duration::from_secs(5)),
-        _ => offline(),
-    })?;
+    context
+        .store
+        .record_action(caller.entry("agent.send", format!("agent/{uid}")).with(None, Some(details)))
+        .await?;
+    let logged =
+        context.server.handler().custom_messages.send(&agent, message).map_err(|error| match error {
+            SendError::Unsupported => ApiError::conflict(format!(
+                "agent {uid} has not announced the custom capability {capability:?}"
+            )),
+            SendError::QueueFull => {
+                ApiError::unavailable("the agent's message queue is full", Duration::from_secs(5))
+            }
+            _ => offline(),
+        })?;
     Ok((StatusCode::ACCEPTED, Json(shown(&context, logged))))
 }
 
@@ -72,7 +90,9 @@ fn validate(new: NewCustomMessage) -> Result<wire::CustomMessage, ApiError> {
             return Err(ApiError::parameter(field, format!("{field} must have 1 to {MAX_NAME} bytes")));
         }
     }
-    let data = BASE64_STANDARD.decode(new.content).map_err(|_| ApiError::parameter("content", "content must be base64"))?;
+    let data = BASE64_STANDARD
+        .decode(new.content)
+        .map_err(|_| ApiError::parameter("content", "content must be base64"))?;
     if data.len() > MAX_CUSTOM_DATA {
         return Err(ApiError::too_large(MAX_CUSTOM_DATA));
     }

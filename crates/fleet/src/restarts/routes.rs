@@ -28,11 +28,18 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 /// Sends a restart command to agents, all at once. For operators.
 #[utoipa::path(post, path = "/restarts", operation_id = "restart_agents", tag = "agents", request_body = NewAgentRestart,
     responses((status = CREATED, description = "The restart. Poll it until it is done.", body = AgentRestart)))]
-async fn create(State(context): State<Context>, caller: Caller, Body(new): Body<NewAgentRestart>) -> Result<(StatusCode, Json<AgentRestart>), ApiError> {
+async fn create(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(new): Body<NewAgentRestart>,
+) -> Result<(StatusCode, Json<AgentRestart>), ApiError> {
     caller.require(Role::Operator)?;
     let seconds = new.timeout_seconds.unwrap_or(120);
     if !(1..=3600).contains(&seconds) {
-        return Err(ApiError::parameter("timeout_seconds", "the timeout must be between 1 second and 1 hour"));
+        return Err(ApiError::parameter(
+            "timeout_seconds",
+            "the timeout must be between 1 second and 1 hour",
+        ));
     }
     let entry = caller.entry("agent.restart", "restart").with(None, Some(json!(new)));
     let uids = targets::resolve(&context.store, new.agents, new.selector, false).await?;
@@ -51,13 +58,22 @@ async fn create(State(context): State<Context>, caller: Caller, Body(new): Body<
 #[utoipa::path(get, path = "/restarts/{id}", operation_id = "show_restart", tag = "agents",
     params(("id" = String, Path, description = "The restart's id.")),
     responses((status = OK, description = "The restart.", body = AgentRestart)))]
-async fn show(State(context): State<Context>, _: Caller, PathPart(id): PathPart) -> Result<Json<AgentRestart>, ApiError> {
+async fn show(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<AgentRestart>, ApiError> {
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a restart is a number"))?;
     let rows = context.store.restart(number).await?;
     if rows.is_empty() {
         return Err(ApiError::not_found(format!("restart {id} not found")));
     }
     let done = rows.iter().all(|row| row.state != REQUESTED);
-    let agent = |RestartRow { uid, name, host, state }| RestartedAgent { instance_uid: uid.to_string(), name, host, state };
+    let agent = |RestartRow { uid, name, host, state }| RestartedAgent {
+        instance_uid: uid.to_string(),
+        name,
+        host,
+        state,
+    };
     Ok(Json(AgentRestart { id, done, agents: rows.into_iter().map(agent).collect() }))
 }

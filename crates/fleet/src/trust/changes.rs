@@ -48,7 +48,8 @@ impl Decision {
         if self.dry_run || !applies {
             return (effect, Vec::new());
         }
-        let (before, after) = (json!({ "state": record.approval, "csr": csr }), json!({ "state": next.approval }));
+        let (before, after) =
+            (json!({ "state": record.approval, "csr": csr }), json!({ "state": next.approval }));
         *record = next;
         (effect, vec![self.entry.about(format!("agent/{}", record.uid)).with(Some(before), Some(after))])
     }
@@ -59,7 +60,11 @@ pub(super) fn csr_fingerprint(record: &Record) -> Option<String> {
     record.waiting_csr().map(|key| hex::encode(sha256(key)))
 }
 
-pub(super) async fn decide(server: Server<Endpoint>, uids: Vec<InstanceUid>, decision: Decision) -> Result<TrustOutcome, StoreError> {
+pub(super) async fn decide(
+    server: Server<Endpoint>,
+    uids: Vec<InstanceUid>,
+    decision: Decision,
+) -> Result<TrustOutcome, StoreError> {
     let trust = &server.handler().trust;
     let mut outcome = TrustOutcome::default();
     for chunk in uids.chunks(CHUNK) {
@@ -105,7 +110,11 @@ pub(super) fn refusal_deadline(agent: &LiveAgent, record: &Record) -> Option<Uni
     (record.approval == Approval::Rejected).then(|| record.since.after(grace))
 }
 
-pub(super) async fn change_policy(server: Server<Endpoint>, entry: AuditEntry, change: impl FnOnce(&mut Policy) -> Result<(), ApiError>) -> Result<(), ApiError> {
+pub(super) async fn change_policy(
+    server: Server<Endpoint>,
+    entry: AuditEntry,
+    change: impl FnOnce(&mut Policy) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
     let trust = &server.handler().trust;
     let _changing = trust.changing.lock().await;
     let mut policy = trust.store.trust_policy().await?;
@@ -130,7 +139,12 @@ pub(super) async fn create_ca(server: &Server<Endpoint>, entry: AuditEntry) -> R
     Ok(recheck_all(server).await?)
 }
 
-pub(super) async fn retire_ca(server: Server<Endpoint>, id: i64, force: bool, entry: AuditEntry) -> Result<(), ApiError> {
+pub(super) async fn retire_ca(
+    server: Server<Endpoint>,
+    id: i64,
+    force: bool,
+    entry: AuditEntry,
+) -> Result<(), ApiError> {
     let trust = &server.handler().trust;
     let _changing = trust.changing.lock().await;
     if trust.settings.load().issuer.current_ca() == Some(id) {

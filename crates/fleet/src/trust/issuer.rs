@@ -50,7 +50,8 @@ impl Issuer {
         if let Some(ca) = all.into_iter().next() {
             let name = ClientCa::key_name(ca.id);
             let key = store.secret(&name).await?.and_then(|sealed| sealer.open(&name, &sealed).ok());
-            let loaded = key.and_then(|key| ClientAuthority::load(&ca.certificate, str::from_utf8(&key).ok()?).ok());
+            let loaded =
+                key.and_then(|key| ClientAuthority::load(&ca.certificate, str::from_utf8(&key).ok()?).ok());
             signer = Some((ca, loaded.ok_or(StoreError::Corrupt("client CA key"))?));
         }
         Ok(Self { sealer: sealer.clone(), certificates, signer })
@@ -69,7 +70,12 @@ impl Issuer {
         Ok(store.add_client_ca(ClientCa { id, certificate, created_at: entry.at }, key, entry).await?)
     }
 
-    pub(super) fn issue(&self, uid: InstanceUid, order: Order, now: UnixMillis) -> Result<Issued, IssueError> {
+    pub(super) fn issue(
+        &self,
+        uid: InstanceUid,
+        order: Order,
+        now: UnixMillis,
+    ) -> Result<Issued, IssueError> {
         let Order { kind, csr_key, lifetime } = order;
         let expires_at = now.after(lifetime);
         let (fingerprint, certificate, secret) = match kind {
@@ -87,17 +93,34 @@ impl Issuer {
         };
         let sealed = secret.map(|secret| self.sealer.seal(&sealed_as(uid), secret.as_bytes())).transpose()?;
         let sealed = sealed.map(|sealed| sealed.ciphertext);
-        Ok(Issued { serial: 0, fingerprint, certificate, csr_key, sealed, issued_at: now, expires_at, in_use: false, old: false })
+        Ok(Issued {
+            serial: 0,
+            fingerprint,
+            certificate,
+            csr_key,
+            sealed,
+            issued_at: now,
+            expires_at,
+            in_use: false,
+            old: false,
+        })
     }
 
     /// The newest credential. One that is in use is still needed: settings without it would tell the agent to drop it.
-    pub(super) fn offer(&self, record: &Record, presented: Presented, now: UnixMillis) -> Option<OfferedCredential> {
+    pub(super) fn offer(
+        &self,
+        record: &Record,
+        presented: Presented,
+        now: UnixMillis,
+    ) -> Option<OfferedCredential> {
         let used = record.presented(presented);
         let newest = record.credentials.last().filter(|one| !one.old && now < one.renew_at()).or(used)?;
         let secret = newest.sealed.clone().map(|sealed| self.sealer.open_own(&sealed_as(record.uid), sealed));
         let secret = secret
             .transpose()
-            .inspect_err(|error| tracing::error!(agent = %record.uid, %error, "cannot decrypt an agent's credential"))
+            .inspect_err(
+                |error| tracing::error!(agent = %record.uid, %error, "cannot decrypt an agent's credential"),
+            )
             .ok()?
             .unwrap_or_default();
         let (certificate, authorization) = match &newest.certificate {
@@ -108,7 +131,12 @@ impl Issuer {
             }
             None => (None, Some(format!("Bearer {}", String::from_utf8_lossy(&secret)))),
         };
-        Some(OfferedCredential { certificate, authorization, endpoint: String::new(), pending: used != Some(newest) })
+        Some(OfferedCredential {
+            certificate,
+            authorization,
+            endpoint: String::new(),
+            pending: used != Some(newest),
+        })
     }
 }
 

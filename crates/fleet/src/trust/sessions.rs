@@ -27,26 +27,38 @@ const HAS_RECORD: u64 = u64::MAX;
 
 impl Trust {
     /// Identifies a connection by its strongest credential. `has_token`: it has a valid enrolment token.
-    pub(crate) async fn authenticate(&self, request: &ConnectRequest<'_>, has_token: bool) -> Result<Presented, Refusal> {
+    pub(crate) async fn authenticate(
+        &self,
+        request: &ConnectRequest<'_>,
+        has_token: bool,
+    ) -> Result<Presented, Refusal> {
         let token = if has_token { None } else { credentials::presented(request.headers) };
-        let own_token = token.filter(|token| token.starts_with(TOKEN_PREFIX)).map(|token| TokenHash::of(&token));
+        let own_token =
+            token.filter(|token| token.starts_with(TOKEN_PREFIX)).map(|token| TokenHash::of(&token));
         let certificate = request.peer.certificate.as_deref().map(|der| TokenHash(sha256(der)));
         for fingerprint in [certificate, own_token].into_iter().flatten() {
             // Boxed, or every connection would reserve room for it.
             let owner = Box::pin(self.store.credential_owner(fingerprint, clock::now())).await;
             match owner.map_err(|_| Refusal::Unavailable(RETRY_STORE))? {
-                Some(owner) if owner.revoked => return Err(Refusal::Unauthorized(Denied::Blocked.to_string())),
+                Some(owner) if owner.revoked => {
+                    return Err(Refusal::Unauthorized(Denied::Blocked.to_string()));
+                }
                 Some(owner) => return Ok(Presented::Own { owner: owner.uid, serial: owner.serial }),
                 None => {}
             }
         }
         // A wrong enrolment token is an error, not a first use.
         let anonymous = own_token.is_some() || !request.headers.contains_key(http::header::AUTHORIZATION);
-        let candidates = [(Origin::Token, has_token), (Origin::Bootstrap, true), (Origin::Anonymous, anonymous)];
-        let mut found = candidates.into_iter().filter(|(_, applies)| *applies).map(|(origin, _)| Presented::Shared(origin));
+        let candidates =
+            [(Origin::Token, has_token), (Origin::Bootstrap, true), (Origin::Anonymous, anonymous)];
+        let mut found = candidates
+            .into_iter()
+            .filter(|(_, applies)| *applies)
+            .map(|(origin, _)| Presented::Shared(origin));
         found.find(|presented| self.permits(*presented, request.peer)).ok_or_else(|| {
             Refusal::Unauthorized(
-                "a valid client certificate or enrolment token is required: Authorization: Bearer <token>".to_owned(),
+                "a valid client certificate or enrolment token is required: Authorization: Bearer <token>"
+                    .to_owned(),
             )
         })
     }
@@ -57,14 +69,22 @@ impl Trust {
             Presented::Shared(Origin::Anonymous) => self.settings.load().policy.trust_on_first_use,
             Presented::Shared(Origin::Bootstrap) => {
                 let settings = self.settings.load();
-                settings.bootstrap.as_ref().zip(peer.certificate.as_deref()).is_some_and(|(cas, leaf)| cas.accepts(leaf))
+                settings
+                    .bootstrap
+                    .as_ref()
+                    .zip(peer.certificate.as_deref())
+                    .is_some_and(|(cas, leaf)| cas.accepts(leaf))
             }
             Presented::Shared(Origin::Token) | Presented::Own { .. } => true,
         }
     }
 
     /// Enrols or recognises an agent, and sets what its session may receive before anything is offered.
-    pub(crate) async fn admit(&self, agent: &Arc<LiveAgent>, enrolment: Enrolment) -> Result<Result<EnrolOutcome, Denied>, StoreError> {
+    pub(crate) async fn admit(
+        &self,
+        agent: &Arc<LiveAgent>,
+        enrolment: Enrolment,
+    ) -> Result<Result<EnrolOutcome, Denied>, StoreError> {
         let (uid, presented) = (agent.instance_uid(), agent.principal().presented);
         let generation = self.generation.load(Ordering::SeqCst);
         if !self.permits(presented, agent.peer()) {
@@ -72,7 +92,8 @@ impl Trust {
         }
         let renamed = matches!(presented, Presented::Own { owner, .. } if owner != uid && lock(&self.renames).contains(&(owner, uid)));
         let require_approval = self.settings.load().policy.require_approval;
-        let admitted = self.store.admit(Applicant { enrolment, presented, renamed, require_approval }).await?;
+        let admitted =
+            self.store.admit(Applicant { enrolment, presented, renamed, require_approval }).await?;
         Ok(admitted.map(|(outcome, record)| {
             record.iter().for_each(|record| self.grant(agent, record));
             agent.data().trust_generation.store(record.map_or(generation, |_| HAS_RECORD), Ordering::Relaxed);
@@ -97,9 +118,14 @@ impl Trust {
     }
 
     /// Validates a CSR and queues it. The error is sent as BAD_REQUEST (CSR-17).
-    pub(crate) fn requested(&self, agent: &LiveAgent, request: wire::OpAmpConnectionSettingsRequest) -> Result<(), String> {
+    pub(crate) fn requested(
+        &self,
+        agent: &LiveAgent,
+        request: wire::OpAmpConnectionSettingsRequest,
+    ) -> Result<(), String> {
         let request = request.certificate_request.ok_or("certificate_request is required")?;
-        let key = ca::csr_public_key(&request.csr, agent.instance_uid()).map_err(|error| error.to_string())?;
+        let key =
+            ca::csr_public_key(&request.csr, agent.instance_uid()).map_err(|error| error.to_string())?;
         if !self.tls {
             return Err("cannot accept the CSR: this server does not terminate TLS".to_owned());
         }
@@ -121,7 +147,9 @@ impl Trust {
 
     fn grant(&self, agent: &LiveAgent, record: &Record) {
         let presented = agent.principal().presented;
-        agent.data().set_credential(self.settings.load().issuer.offer(record, presented, clock::now()).map(Arc::new));
+        agent
+            .data()
+            .set_credential(self.settings.load().issuer.offer(record, presented, clock::now()).map(Arc::new));
         agent.data().set_approved(record.trusts(presented));
     }
 

@@ -45,7 +45,10 @@ pub(crate) async fn run(server: Server<Endpoint>) {
         if due.is_empty() {
             timer.tick().await;
         } else if let Err(error) = advance_all(&server, &due).await {
-            tracing::error!(error = &error as &dyn std::error::Error, "cannot update agent credentials; retrying");
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot update agent credentials; retrying"
+            );
             due.into_iter().for_each(|(uid, csr)| trust.queue.push(uid, now, csr));
             tokio::time::sleep(RETRY).await;
         }
@@ -62,7 +65,10 @@ pub(crate) async fn prune(store: Store) {
     }
 }
 
-async fn advance_all(server: &Server<Endpoint>, due: &[(InstanceUid, Option<Request>)]) -> Result<(), IssueError> {
+async fn advance_all(
+    server: &Server<Endpoint>,
+    due: &[(InstanceUid, Option<Request>)],
+) -> Result<(), IssueError> {
     let trust = &server.handler().trust;
     let _changing = trust.changing.lock().await;
     let mut jobs = HashMap::new();
@@ -107,9 +113,16 @@ async fn advance_all(server: &Server<Endpoint>, due: &[(InstanceUid, Option<Requ
     Ok(())
 }
 
-fn advance(record: &mut Record, job: &Job, (settings, tls): (&Settings, bool), now: UnixMillis, entries: &mut Vec<AuditEntry>) -> Result<(), IssueError> {
+fn advance(
+    record: &mut Record,
+    job: &Job,
+    (settings, tls): (&Settings, bool),
+    now: UnixMillis,
+    entries: &mut Vec<AuditEntry>,
+) -> Result<(), IssueError> {
     let (uid, presented, policy) = (record.uid, job.agent.principal().presented, &settings.policy);
-    let entry = |action, after| AuditEntry::of_system(now, action, format!("agent/{uid}")).with(None, Some(after));
+    let entry =
+        |action, after| AuditEntry::of_system(now, action, format!("agent/{uid}")).with(None, Some(after));
     if record.check(presented, now).is_err() {
         return Ok(());
     }

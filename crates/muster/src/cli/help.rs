@@ -3,7 +3,20 @@
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Fleet", &["agents", "configs", "assignments", "labels", "views", "tokens", "certificates"]),
+    (
+        "Fleet",
+        &[
+            "agents",
+            "configs",
+            "packages",
+            "connections",
+            "assignments",
+            "labels",
+            "views",
+            "tokens",
+            "certificates",
+        ],
+    ),
     (
         "Hosts",
         &[

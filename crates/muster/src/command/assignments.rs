@@ -213,12 +213,14 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Fai
 
 async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let preview = client.preview(&request(&args.target, args.limit)?).await?;
-    if let Some(text) = reach::nobody(&preview) {
+    let checked = client.checked_preview(&request(&args.target, args.limit)?).await?;
+    super::components::warn(&checked.missing_components);
+    let preview = &checked.preview;
+    if let Some(text) = reach::nobody(preview) {
         output::warning(&text);
     }
     let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();
-    output::value(args.output.format, &preview, || plan(&preview), names)
+    output::value(args.output.format, &checked, || plan(preview), names)
 }
 
 /// What would happen, in one sentence, and the agents that were asked for.

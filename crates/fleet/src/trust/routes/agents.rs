@@ -23,33 +23,49 @@ use crate::trust::changes::{self, Decision};
         ("limit" = Option<u32>, Query, description = "1 to 500. Default: 100."),
         ("cursor" = Option<String>, Query, description = "The previous page's `next_cursor`.")),
     responses((status = OK, description = "A page of agents.", body = AgentTrustPage)))]
-pub(super) async fn list(State(context): State<Context>, _: Caller, parameters: Parameters) -> Result<Json<AgentTrustPage>, ApiError> {
+pub(super) async fn list(
+    State(context): State<Context>,
+    _: Caller,
+    parameters: Parameters,
+) -> Result<Json<AgentTrustPage>, ApiError> {
     let parameters = parameters.only(&["state", "limit", "cursor"])?;
-    let filter = parameters.parse("state", "pending, approved, rejected, revoked or old", |text| match text {
-        "old" => Some(TrustFilter::Old(clock::now())),
-        state => Approval::parse(state).map(TrustFilter::State),
-    })?;
+    let filter =
+        parameters.parse("state", "pending, approved, rejected, revoked or old", |text| match text {
+            "old" => Some(TrustFilter::Old(clock::now())),
+            state => Approval::parse(state).map(TrustFilter::State),
+        })?;
     let after = parameters.parse("cursor", "a next_cursor of this list", |text| text.parse().ok())?;
     let limit = parameters.limit()?;
     let mut rows = context.store.list_trust(filter.unwrap_or(TrustFilter::All), after, limit + 1).await?;
     let has_more = rows.len() > limit as usize;
     rows.truncate(limit as usize);
     let next_cursor = rows.last().filter(|_| has_more).map(|row| row.record.uid.to_string());
-    Ok(Json(AgentTrustPage { items: rows.into_iter().map(|row| agent(&context, row)).collect(), next_cursor }))
+    Ok(Json(AgentTrustPage {
+        items: rows.into_iter().map(|row| agent(&context, row)).collect(),
+        next_cursor,
+    }))
 }
 
 /// Shows an agent's approval and credentials.
 #[utoipa::path(get, path = "/trust/agents/{uid}", operation_id = "show_agent_trust", tag = "trust",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "The agent.", body = AgentTrust)))]
-pub(super) async fn show(State(context): State<Context>, _: Caller, PathPart(uid): PathPart) -> Result<Json<AgentTrust>, ApiError> {
+pub(super) async fn show(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(uid): PathPart,
+) -> Result<Json<AgentTrust>, ApiError> {
     Ok(Json(agent(&context, targets::known(&context.store, instance_uid(&uid)?).await?)))
 }
 
 /// Approves, rejects, revokes or resets agents, or rotates their credentials. For operators.
 #[utoipa::path(post, path = "/trust/decisions", operation_id = "decide_trust", tag = "trust", request_body = TrustDecision,
     responses((status = OK, description = "How many agents it applied to.", body = TrustOutcome)))]
-pub(super) async fn decide(State(context): State<Context>, caller: Caller, Body(request): Body<TrustDecision>) -> Result<Json<TrustOutcome>, ApiError> {
+pub(super) async fn decide(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(request): Body<TrustDecision>,
+) -> Result<Json<TrustOutcome>, ApiError> {
     caller.require(Role::Operator)?;
     let TrustDecision { action, agents, selector, csr_fingerprint, dry_run } = request;
     let (action, audited) = match action.as_str() {
@@ -58,7 +74,12 @@ pub(super) async fn decide(State(context): State<Context>, caller: Caller, Body(
         "revoke" => (Action::Revoke, "agent.revoke"),
         "reset" => (Action::Reset, "agent.reset"),
         "rotate" => (Action::Rotate, "agent.rotate"),
-        _ => return Err(ApiError::parameter("action", "action must be approve, reject, revoke, reset or rotate")),
+        _ => {
+            return Err(ApiError::parameter(
+                "action",
+                "action must be approve, reject, revoke, reset or rotate",
+            ));
+        }
     };
     let uids = targets::resolve(&context.store, agents, selector, true).await?;
     let csr_fingerprint = csr_fingerprint.map(|text| text.to_lowercase().replace(':', ""));

@@ -27,14 +27,16 @@ pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status 
     let Policy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca, rules } =
         context.store.trust_policy().await?;
     let counts = context.store.trust_counts(clock::now()).await?;
-    let authorities = context.store.client_cas().await?.into_iter().enumerate().map(|(index, ca)| ClientAuthority {
-        id: ca.id.to_string(),
-        current: index == 0,
-        certificate: ca.certificate,
-        created_at: rfc3339(ca.created_at),
-        agents: counts.by_ca.get(&ca.id).copied().unwrap_or(0),
-    });
-    let rule = |Rule { name, origin, selector }| ApprovalRule { name, origin: origin.as_str().to_owned(), selector };
+    let authorities =
+        context.store.client_cas().await?.into_iter().enumerate().map(|(index, ca)| ClientAuthority {
+            id: ca.id.to_string(),
+            current: index == 0,
+            certificate: ca.certificate,
+            created_at: rfc3339(ca.created_at),
+            agents: counts.by_ca.get(&ca.id).copied().unwrap_or(0),
+        });
+    let rule =
+        |Rule { name, origin, selector }| ApprovalRule { name, origin: origin.as_str().to_owned(), selector };
     let issue = issue.map_or("none", Kind::as_str).to_owned();
     Ok(Json(TrustStatus {
         policy: TrustPolicy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca },
@@ -49,7 +51,11 @@ pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status 
 /// Changes the trust policy. For administrators.
 #[utoipa::path(patch, path = "/trust/policy", operation_id = "change_trust_policy", tag = "trust",
     request_body = TrustPolicyChange, responses((status = OK, description = "The new status.", body = TrustStatus)))]
-pub(super) async fn change(State(context): State<Context>, caller: Caller, Body(change): Body<TrustPolicyChange>) -> Status {
+pub(super) async fn change(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(change): Body<TrustPolicyChange>,
+) -> Status {
     caller.require(Role::Admin)?;
     validate(&change, context.certificates.is_some())?;
     let entry = caller.entry("trust.update", "trust");
@@ -79,8 +85,12 @@ fn validate(change: &TrustPolicyChange, tls: bool) -> Result<(), ApiError> {
     }
     match change.bootstrap_ca.as_deref().filter(|pem| !pem.is_empty()) {
         Some(_) if !tls => invalid("bootstrap_ca", NO_TLS),
-        Some(pem) if pem.contains("PRIVATE KEY") => invalid("bootstrap_ca", "the bootstrap CA must not contain a private key"),
-        Some(pem) if BootstrapCas::parse(pem).is_none() => invalid("bootstrap_ca", "the bootstrap CA must be one or more PEM certificates"),
+        Some(pem) if pem.contains("PRIVATE KEY") => {
+            invalid("bootstrap_ca", "the bootstrap CA must not contain a private key")
+        }
+        Some(pem) if BootstrapCas::parse(pem).is_none() => {
+            invalid("bootstrap_ca", "the bootstrap CA must be one or more PEM certificates")
+        }
         _ => Ok(()),
     }
 }
@@ -88,19 +98,32 @@ fn validate(change: &TrustPolicyChange, tls: bool) -> Result<(), ApiError> {
 /// Adds an auto-approval rule, which also applies to agents that are already waiting. For administrators.
 #[utoipa::path(post, path = "/trust/rules", operation_id = "add_approval_rule", tag = "trust",
     request_body = ApprovalRule, responses((status = OK, description = "The new status.", body = TrustStatus)))]
-pub(super) async fn add_rule(State(context): State<Context>, caller: Caller, Body(rule): Body<ApprovalRule>) -> Status {
+pub(super) async fn add_rule(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(rule): Body<ApprovalRule>,
+) -> Status {
     caller.require(Role::Admin)?;
     let ApprovalRule { name, origin, selector } = rule;
-    if !(1..=63).contains(&name.len()) || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
-        return Err(ApiError::parameter("name", "a rule name has 1 to 63 letters, digits, hyphens or underscores"));
+    if !(1..=63).contains(&name.len())
+        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    {
+        return Err(ApiError::parameter(
+            "name",
+            "a rule name has 1 to 63 letters, digits, hyphens or underscores",
+        ));
     }
-    let origin = Origin::parse(&origin).ok_or_else(|| ApiError::parameter("origin", "origin must be token, bootstrap or anonymous"))?;
-    let selector = Selector::parse(&selector).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
+    let origin = Origin::parse(&origin)
+        .ok_or_else(|| ApiError::parameter("origin", "origin must be token, bootstrap or anonymous"))?;
+    let selector =
+        Selector::parse(&selector).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
     let entry = caller.entry("approval-rule.create", format!("approval-rule/{name}"));
     detached(changes::change_policy(context.server.clone(), entry, move |policy| {
         match policy.rules.binary_search_by(|rule| rule.name.cmp(&name)) {
             Ok(_) => Err(ApiError::conflict(format!("rule {name:?} already exists"))),
-            Err(_) if policy.rules.len() >= MAX_RULES => Err(ApiError::conflict(format!("there can be at most {MAX_RULES} rules"))),
+            Err(_) if policy.rules.len() >= MAX_RULES => {
+                Err(ApiError::conflict(format!("there can be at most {MAX_RULES} rules")))
+            }
             Err(index) => {
                 policy.rules.insert(index, Rule { name, origin, selector: selector.to_string() });
                 Ok(())
@@ -115,7 +138,11 @@ pub(super) async fn add_rule(State(context): State<Context>, caller: Caller, Bod
 #[utoipa::path(delete, path = "/trust/rules/{name}", operation_id = "remove_approval_rule", tag = "trust",
     params(("name" = String, Path, description = "The rule's name.")),
     responses((status = OK, description = "The new status.", body = TrustStatus)))]
-pub(super) async fn remove_rule(State(context): State<Context>, caller: Caller, PathPart(name): PathPart) -> Status {
+pub(super) async fn remove_rule(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Status {
     caller.require(Role::Admin)?;
     let entry = caller.entry("approval-rule.delete", format!("approval-rule/{name}"));
     detached(changes::change_policy(context.server.clone(), entry, move |policy| {
@@ -132,7 +159,8 @@ pub(super) async fn remove_rule(State(context): State<Context>, caller: Caller, 
     responses((status = OK, description = "The new status.", body = TrustStatus)))]
 pub(super) async fn rotate_ca(State(context): State<Context>, caller: Caller) -> Status {
     caller.require(Role::Admin)?;
-    detached(changes::rotate_ca(context.server.clone(), caller.entry("client-ca.create", "client-ca"))).await?;
+    detached(changes::rotate_ca(context.server.clone(), caller.entry("client-ca.create", "client-ca")))
+        .await?;
     status(State(context), caller).await
 }
 
@@ -141,7 +169,12 @@ pub(super) async fn rotate_ca(State(context): State<Context>, caller: Caller) ->
     params(("id" = String, Path, description = "The CA's id."),
         ("force" = Option<bool>, Query, description = "Retire it even if agents still use it.")),
     responses((status = OK, description = "The new status.", body = TrustStatus)))]
-pub(super) async fn retire_ca(State(context): State<Context>, caller: Caller, PathPart(id): PathPart, parameters: Parameters) -> Status {
+pub(super) async fn retire_ca(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    parameters: Parameters,
+) -> Status {
     caller.require(Role::Admin)?;
     let force = parameters.only(&["force"])?.parse("force", "true or false", |text| text.parse().ok())?;
     let id: i64 = id.parse().map_err(|_| ApiError::parameter("id", "the id of a client CA is a number"))?;
