@@ -227,6 +227,7 @@ fn protocol_settings(config: &Settings) -> opamp_server::Settings {
         Bit::AcceptsEffectiveConfig,
         Bit::OffersPackages,
         Bit::AcceptsPackagesStatus,
+        Bit::AcceptsConnectionSettingsRequest,
         Bit::OffersConnectionSettings,
     ]
     .into_iter()

@@ -36,7 +36,7 @@ pub(crate) enum CertificatesVerb {
         decision: Decision,
         /// Approve only if the CSR's public key has this SHA-256 fingerprint
         #[arg(long, value_name = "SHA256")]
-        fingerprint: Option<String>,
+        csr_fingerprint: Option<String>,
     },
     /// Reject pending agents, or the CSRs of approved agents
     Reject(Decision),

@@ -29,7 +29,9 @@ async fn run(verb: Verb, global: &Global) -> Result<(), Failure> {
         Verb::List { state, common } => list(state, &common, global).await,
         Verb::Pending(common) => list(Some("pending".to_owned()), &common, global).await,
         Verb::Show(args) => show(args, global).await,
-        Verb::Approve { decision, fingerprint } => decide("approve", decision, fingerprint, global).await,
+        Verb::Approve { decision, csr_fingerprint } => {
+            decide("approve", decision, csr_fingerprint, global).await
+        }
         Verb::Reject(args) => decide("reject", args, None, global).await,
         Verb::Revoke(args) => decide("revoke", args, None, global).await,
         Verb::Reset(args) => decide("reset", args, None, global).await,

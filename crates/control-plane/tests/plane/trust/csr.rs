@@ -83,9 +83,9 @@ async fn csr_17_csr_21_csr_28_a_bad_or_rejected_csr_is_answered_with_bad_request
         (key.serialize_pem(), "PEM"),
         (good.repeat(100), "16 KiB"),
         (String::from_utf8(damaged).unwrap(), "signature"),
-        (csr(&key, &other, "a"), &other),
-        (csr(&key, &format!("agent-{}", other.replace('-', "")), "a"), &other),
-        (csr(&key, &uid(1).to_string(), &format!("{other}.example")), &other),
+        (csr(&key, &other, "a"), other.as_str()),
+        (csr(&key, &format!("agent-{}", other.replace('-', "")), "a"), other.as_str()),
+        (csr(&key, &uid(1).to_string(), &format!("{other}.example")), other.as_str()),
     ] {
         attach(&mut agent, bad);
         assert_refused(&mut agent, &server, reason).await;

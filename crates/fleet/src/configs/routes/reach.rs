@@ -16,6 +16,7 @@ use store::{AgentQuery, PreviewOutcome};
 
 use super::assignments::{find, percent, revision_of, selector};
 use crate::configs::Plan;
+use crate::configs::missing_components;
 use crate::configs::preview::Proposal;
 use crate::context::Context;
 
