@@ -4,6 +4,7 @@
 mod access;
 mod agent_trust;
 mod assignments;
+mod availability;
 mod commands;
 mod configs;
 mod connections;
