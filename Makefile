@@ -69,6 +69,7 @@ bench: ## measure what agents and hosts cost, beside a stateless server on opamp
 	@cargo build --release --package muster
 	@$(TARGET)/release/muster bench compare --yardstick interop/.cache/bin/benchserver $(ARGS)
 	@[[ "$(ARGS)" == *--only* ]] || { \
+	  echo && $(TARGET)/release/muster bench packages $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster tests/lab/bench $(filter --quick,$(ARGS)); }
 

@@ -16,6 +16,7 @@ mod limits;
 mod load;
 mod measure;
 mod message;
+mod packages;
 mod process;
 mod push;
 mod server;
@@ -46,6 +47,8 @@ enum Command {
     Load(LoadArgs),
     /// Benchmark Muster and a baseline server in alternating runs and print a table
     Compare(compare::CompareArgs),
+    /// Measure package download throughput and server memory, compared with nginx
+    Packages(packages::PackagesArgs),
     /// Start a server with simulated hosts and measure its resource usage per host
     Hosts(hosts::HostsArgs),
     /// Measure an idle host agent's resource usage with replicas on the local container engine
@@ -112,6 +115,7 @@ pub fn run(args: Args) -> anyhow::Result<()> {
     match args.command {
         Command::Load(args) => load(args),
         Command::Compare(args) => compare::run(args),
+        Command::Packages(args) => packages::run(&args),
         Command::Hosts(args) => hosts::run(&args),
         Command::Reconcile(args) => engine::reconcile(&args),
         Command::Start(args) => engine::start(&args),

@@ -88,6 +88,13 @@ impl Server {
         Ok(server)
     }
 
+    /// Any other server, which is ready once it has logged `ready`.
+    pub(super) fn logging(command: Command, ready: &str) -> anyhow::Result<Self> {
+        let mut server = Self::start(command, temporary_folder()?)?;
+        server.wait_for(|log| log.contains(ready).then(String::new))?;
+        Ok(server)
+    }
+
     /// Where Muster keeps its data.
     pub(super) fn data(&self) -> PathBuf {
         self.folder.join("data")

@@ -1,5 +1,6 @@
 // goagent is a small agent on opamp-go's client library, for both transports (the URL's scheme decides).
 // It reports description, health and effective config, applies remote configs and restarts on command.
+// Flags enable connection settings (connection.go) and packages (packages.go).
 // How it talks to the tests: ../../README.md, "How the programs talk".
 package main
 
@@ -14,6 +15,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -26,9 +28,9 @@ import (
 )
 
 type options struct {
-	url, name, instance, uid, token, ca, effective string
-	interval                                       time.Duration
-	gzip                                           bool
+	url, name, instance, uid, token, ca, effective, packages string
+	interval                                                 time.Duration
+	gzip, connectionSettings                                 bool
 }
 
 func parseFlags() options {
@@ -42,6 +44,8 @@ func parseFlags() options {
 	flag.StringVar(&o.effective, "effective", "level: info\n", "text of the effective config until a remote one is applied")
 	flag.DurationVar(&o.interval, "interval", 30*time.Second, "heartbeat (WebSocket) or polling (HTTP) interval")
 	flag.BoolVar(&o.gzip, "gzip", false, "offer compression")
+	flag.BoolVar(&o.connectionSettings, "connection-settings", false, "accept connection settings, including a destination for own metrics")
+	flag.StringVar(&o.packages, "packages", "", "accept packages and install them in this directory")
 	flag.Parse()
 	if o.uid == "" {
 		o.uid = uuid.Must(uuid.NewV7()).String()
@@ -58,6 +62,8 @@ type agent struct {
 	mu        sync.Mutex
 	started   time.Time
 	effective *pb.AgentConfigMap
+	offers    chan *pb.ConnectionSettingsOffers
+	connected chan error
 }
 
 var printing sync.Mutex
@@ -88,7 +94,7 @@ func describe(o options) *pb.AgentDescription {
 			text("service.name", o.name), text("service.version", "1.0.0"), text("service.instance.id", o.instance),
 		},
 		NonIdentifyingAttributes: []*pb.KeyValue{
-			text("os.type", "linux"), text("host.name", host), number("process.pid", int64(os.Getpid())),
+			text("os.type", "linux"), text("host.arch", runtime.GOARCH), text("host.name", host), number("process.pid", int64(os.Getpid())),
 		},
 	}
 }
@@ -112,6 +118,9 @@ func (a *agent) effectiveConfig(context.Context) (*pb.EffectiveConfig, error) {
 func (a *agent) onMessage(ctx context.Context, m *types.MessageData) {
 	if m.AgentIdentification != nil {
 		say("new_uid", "uid", hex.EncodeToString(m.AgentIdentification.NewInstanceUid))
+	}
+	if m.PackageSyncer != nil {
+		_ = m.PackageSyncer.Sync(ctx)
 	}
 	if m.RemoteConfig == nil {
 		return
@@ -146,12 +155,15 @@ func settings(o options, a *agent) (types.StartSettings, error) {
 		OpAMPServerURL: o.url, Header: http.Header{}, InstanceUid: types.InstanceUid(uuid.MustParse(o.uid)),
 		HeartbeatInterval: &o.interval, EnableCompression: o.gzip,
 		Callbacks: types.Callbacks{
-			OnConnect:       func(context.Context) { say("connected") },
-			OnConnectFailed: func(_ context.Context, err error) { say("connect_failed", "error", err.Error()) },
+			OnConnect: func(context.Context) { say("connected") },
+			OnConnectFailed: func(_ context.Context, err error) {
+				say("connect_failed", "error", err.Error())
+				a.outcome(err)
+			},
 			OnError: func(_ context.Context, e *pb.ServerErrorResponse) {
 				say("server_error", "type", e.Type.String(), "message", e.ErrorMessage)
 			},
-			GetEffectiveConfig: a.effectiveConfig, OnMessage: a.onMessage, OnCommand: a.onCommand,
+			GetEffectiveConfig: a.effectiveConfig, OnCommand: a.onCommand,
 		},
 	}
 	if o.token != "" {
@@ -168,21 +180,28 @@ func settings(o options, a *agent) (types.StartSettings, error) {
 		}
 		s.TLSConfig = &tls.Config{RootCAs: pool}
 	}
+	a.collect(&s.Callbacks)
+	if o.packages != "" {
+		s.PackagesStateProvider = &packages{dir: o.packages, states: map[string]types.PackageState{}}
+		s.Callbacks.DownloadHTTPClient = func(context.Context, *pb.DownloadableFile) (*http.Client, error) {
+			return &http.Client{Transport: &http.Transport{TLSClientConfig: s.TLSConfig.Clone()}}, nil
+		}
+	}
 	return s, nil
 }
 
-func run(o options) error {
-	a := &agent{started: time.Now(), effective: &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigObject{
-		"": {Body: []byte(o.effective), ContentType: "text/yaml"},
-	}}}
+func (a *agent) start(o options, settings types.StartSettings) error {
 	a.client = client.NewWebSocket(nil)
-	if strings.HasPrefix(o.url, "http") {
+	if strings.HasPrefix(settings.OpAMPServerURL, "http") {
 		a.client = client.NewHTTP(nil)
 	}
 	capabilities := pb.AgentCapabilities_AgentCapabilities_ReportsStatus |
 		pb.AgentCapabilities_AgentCapabilities_AcceptsRemoteConfig | pb.AgentCapabilities_AgentCapabilities_ReportsRemoteConfig |
 		pb.AgentCapabilities_AgentCapabilities_ReportsEffectiveConfig | pb.AgentCapabilities_AgentCapabilities_ReportsHealth |
 		pb.AgentCapabilities_AgentCapabilities_AcceptsRestartCommand | pb.AgentCapabilities_AgentCapabilities_ReportsHeartbeat
+	if o.connectionSettings {
+		capabilities |= connectionCapabilities
+	}
 	if err := a.client.SetAgentDescription(describe(o)); err != nil {
 		return err
 	}
@@ -190,23 +209,47 @@ func run(o options) error {
 	if err := a.client.SetHealth(a.health()); err != nil {
 		return err
 	}
-	if err := a.client.SetCapabilities(&capabilities); err != nil {
+	if o.packages != "" {
+		// SetCapabilities refuses these until Start has seen the state provider.
+		settings.Capabilities = capabilities | pb.AgentCapabilities_AgentCapabilities_AcceptsPackages |
+			pb.AgentCapabilities_AgentCapabilities_ReportsPackageStatuses
+	} else if err := a.client.SetCapabilities(&capabilities); err != nil {
 		return err
 	}
+	return a.client.Start(context.Background(), settings)
+}
+
+func (a *agent) stop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return a.client.Stop(ctx)
+}
+
+func run(o options) error {
+	a := &agent{started: time.Now(), effective: &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigObject{
+		"": {Body: []byte(o.effective), ContentType: "text/yaml"},
+	}}}
+	a.offers = make(chan *pb.ConnectionSettingsOffers, 16)
 	start, err := settings(o, a)
 	if err != nil {
 		return err
 	}
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if err := a.client.Start(context.Background(), start); err != nil {
+	if err := a.start(o, start); err != nil {
 		return err
 	}
-	<-signals
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	defer say("stopped")
-	return a.client.Stop(ctx)
+	for {
+		select {
+		case offer := <-a.offers:
+			if err := a.apply(o, &start, offer); err != nil {
+				return err
+			}
+		case <-signals:
+			defer say("stopped")
+			return a.stop()
+		}
+	}
 }
 
 func main() {

@@ -94,6 +94,24 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// The same for packages and connection settings.
+fn offers() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    vec![
+        ("GET", "/packages", Viewer, Value::Null),
+        ("GET", "/packages/{name}", Viewer, Value::Null),
+        ("DELETE", "/packages/{name}", Operator, Value::Null),
+        ("PUT", "/packages/{name}/versions/{version}", Operator, json!({})),
+        ("DELETE", "/packages/{name}/versions/{version}", Operator, Value::Null),
+        ("GET", "/connections", Viewer, Value::Null),
+        ("GET", "/connections/{name}", Viewer, Value::Null),
+        ("PUT", "/connections/{name}", Operator, json!({})),
+        ("DELETE", "/connections/{name}", Operator, Value::Null),
+        ("POST", "/tokens/{id}/rotate", Operator, Value::Null),
+        ("GET", "/token-rotations", Viewer, Value::Null),
+        ("GET", "/agents/{uid}/assignments", Viewer, Value::Null),
+    ]
+}
+
 /// The same for hosts and what runs on them.
 fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     let none = Value::Null;
@@ -135,7 +153,7 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
 
 /// Every operation; the one that ends the session comes last.
 fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
-    hosting().into_iter().chain(table()).collect()
+    hosting().into_iter().chain(offers()).chain(table()).collect()
 }
 
 /// A credential: whose role, whether it is an API token, its text.

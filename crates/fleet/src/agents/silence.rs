@@ -14,6 +14,7 @@ use crate::opamp::{Endpoint, LiveAgent, transport_of};
 
 /// Short against the 90 s before which no poller is called silent.
 const PERIOD: Duration = Duration::from_secs(5);
+const MIN_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(server: Server<Endpoint>) {
     let mut clock = server_base::tasks::every(PERIOD);
@@ -47,8 +48,10 @@ fn look_at(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
         rhythm.heard = heard;
         rhythm.gap.usual()
     };
-    // No interval is offered to agents yet, so none may be assumed (HB-5).
-    let liveness = Liveness { transport: transport_of(agent.transport()), interval_set: None, usual_gap };
+    // Only an interval that the agent has applied may be assumed (HB-5). A very short one would make agents flap.
+    let interval_set =
+        server.handler().configs.heartbeat_interval(agent).map(|interval| interval.max(MIN_INTERVAL));
+    let liveness = Liveness { transport: transport_of(agent.transport()), interval_set, usual_gap };
     let silent = liveness.is_silent(now.since(heard));
     if state.set_silent(silent) {
         server.handler().mark(agent, if silent { Mark::Silent(now) } else { Mark::Heard });

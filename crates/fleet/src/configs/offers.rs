@@ -6,11 +6,13 @@ mod packages;
 mod shared;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::assignment::{Desired, Standing};
 use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
 use opamp_proto::Part;
 use opamp_proto::server::{ConnectionOffer, PackagesOffer};
+use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 
 use super::placed::Placed;
@@ -191,6 +193,15 @@ impl Configs {
             progressed: moved && tracked.standing == Some(Standing::Applying),
         };
         self.note((agent.instance_uid(), slot), news);
+    }
+
+    /// The heartbeat interval that the agent was assigned and has applied.
+    pub(crate) fn heartbeat_interval(&self, agent: &LiveAgent) -> Option<Duration> {
+        let tracked =
+            self.tracked(agent, Slot::Opamp).filter(|one| one.place.state == ConfigState::InSync)?;
+        let seconds = self.plan().profile(tracked.desired)?.heartbeat_seconds();
+        let reports = agent.read(|session| session.capabilities().has(Bit::ReportsHeartbeat));
+        (reports && seconds > 0).then(|| Duration::from_secs(seconds))
     }
 
     /// An agent's state in a slot; `None` if no assignment or override concerns it.

@@ -45,6 +45,11 @@ impl Profile {
         Self { settings, digest: u64::MAX }
     }
 
+    /// The heartbeat interval; 0 for none.
+    pub(super) fn heartbeat_seconds(&self) -> u64 {
+        self.settings.opamp.as_ref().map_or(0, |opamp| opamp.heartbeat_interval_seconds)
+    }
+
     /// A hash of the settings that an agent with these capabilities gets; 0 if it gets none.
     pub(super) fn segment(&self, capabilities: AgentCapabilities) -> u64 {
         let classes = [

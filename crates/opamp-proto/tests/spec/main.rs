@@ -20,5 +20,6 @@ mod refusals;
 mod remote_config_offers;
 mod reports;
 mod schema_stability;
+mod server_offers;
 mod websocket_message_format;
 mod websocket_message_size_limits;

@@ -1,0 +1,128 @@
+"""Packages, connection settings, token rotation and own telemetry, from the CLI to agents on opamp-go and on our client."""
+
+import json
+import os
+import random
+import subprocess
+
+import peers
+from muster import Muster, binary
+from world import BIN, Child, World, check, equal, wait_for
+
+COLLECTOR = """
+receivers:
+  otlp: {protocols: {http: {endpoint: "127.0.0.1:${env:PORT}"}}}
+exporters:
+  file: {path: "${env:OUT}", flush_interval: 100ms}
+service:
+  telemetry: {metrics: {level: none}}
+  pipelines:
+    metrics: {receivers: [otlp], exporters: [file]}
+    traces: {receivers: [otlp], exporters: [file]}
+    logs: {receivers: [otlp], exporters: [file]}
+"""
+
+
+class Fleet:
+    """A server with TLS, and each client over each transport."""
+
+    def __init__(self, world: World, *ours: str) -> None:
+        self.world, self.server = world, Muster(world, tls=True)
+        self.agents: dict[str, Child] = {}
+        self.fingerprint = self.server.api("GET", "/api/v1/overview")["ca_fingerprint"]
+        self.run("minisign", "-G", "-W", "-p", "key.pub", "-s", "key")
+        key = (world.folder / "key.pub").read_text().split()[-1]
+        token, ca = self.server.enrolment, self.server.ca
+        for scheme in ("ws", "http"):
+            url, name = self.server.url(scheme), f"go-{scheme}"
+            self.agents[name] = peers.go_agent(world, url, token, name, "-connection-settings", "-packages", world.folder / name, ca=ca)
+            name = f"ours-{scheme}"
+            flags = ["--connection-settings", "--packages", world.folder / name, "--package-key", key, *ours]
+            state = ["--state-dir", world.folder / f"{name}-state"]
+            self.agents[name] = peers.our_agent(world, url, "--token", token, "--ca", ca, *state, *flags, name=name)
+        wait_for("all agents", lambda: len(self.server.agents()) == len(self.agents))
+
+    def run(self, *command: str, code: int = 0) -> str:
+        env = {"MUSTER_URL": self.server.ready["console"], "MUSTER_TOKEN": self.server.token, "MUSTER_FINGERPRINT": self.fingerprint}
+        done = subprocess.run(command, cwd=self.world.folder, env={**os.environ, **env}, capture_output=True, text=True, timeout=120)
+        equal(done.returncode, code, f"exit code of {command}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def cli(self, line: str, code: int = 0) -> str:
+        return self.run(str(binary()), *line.split(), code=code)
+
+    def roll(self, line: str, code: int = 0) -> str:
+        return self.cli(f"{line} --yes --wait --timeout 90s", code)
+
+    def until(self, resource: str, **counts: int) -> None:
+        def reached() -> bool:
+            progress = self.server.api("GET", f"/api/v1/assignments?config={resource}")["items"][0]["progress"]
+            equal({key: progress[key] for key in counts}, counts, "progress")
+            return True
+
+        wait_for(resource, reached, pause=0.2)
+
+
+def test_offered_packages_are_installed_upgraded_rolled_back_and_removed(world: World) -> None:
+    fleet = Fleet(world)
+    contents = {"1.0": random.Random(1).randbytes(700_000), "2.0": b"second", "3.0": b"fail"}
+    for version, content in contents.items():
+        (world.folder / version).write_bytes(content)
+        fleet.run("minisign", "-S", "-s", "key", "-m", version)
+        # Our client refuses the last one for its signature, the Go agent for its content.
+        wrong = "--signature 1.0.minisig" if version == "3.0" else ""
+        fleet.cli(f"packages upload tool {version} {version} --platform linux/{os.uname().machine} {wrong}")
+    files = [world.folder / name / "tool/current/tool" for name in fleet.agents]
+
+    def installed(version: str) -> None:
+        equal([file.read_bytes() == contents[version] for file in files], [True] * 4, f"agents with {version}")
+
+    for version in ("1.0", "2.0"):
+        check(f"4 of 4 agents applied version {version}" in fleet.roll(f"packages rollout tool {version} --all --batch 50"), version)
+        installed(version)
+    fleet.roll("packages rollout tool --all --batch 100", code=5)
+    fleet.until("package/tool", failed=4)
+    errors = fleet.cli("assignments agents package/tool --state failed")
+    check("signature" in errors and "told to fail" in errors, errors)
+    installed("2.0")
+    for version in ("2.0", "1.0"):
+        fleet.roll("assignments rollback package/tool")
+        installed(version)
+    fleet.roll("assignments rm package/tool --clear")
+    equal([file for file in files if file.exists()], [], "files left")
+    fleet.cli("packages rm tool --yes")
+
+
+def test_offered_connection_settings_are_applied_or_reverted_and_a_token_is_rotated(world: World) -> None:
+    fleet = Fleet(world)
+    fleet.cli("connections set link --heartbeat 1s --header X-Region=eu")
+    fleet.roll("connections rollout link --all --batch 50")
+    fleet.until("connection/link", applied=4)
+    fleet.cli(f"connections set link --heartbeat 1s --endpoint {fleet.server.url('ws')}-absent")
+    fleet.roll("connections rollout link --all --batch 100", code=5)
+    fleet.until("connection/link", failed=4)
+    fleet.roll("assignments rollback connection/link")
+    fleet.until("connection/link", applied=4)
+
+    fleet.cli("connections rotate-token 1 --yes")
+    wait_for("the rotation", lambda: json.loads(fleet.cli("connections rotations -o json"))["items"][0]["moved"] == 4, pause=0.3)
+    fleet.cli("tokens revoke 1 --yes")
+    (world.folder / "other.yaml").write_text("other_connections:\n  queue: {endpoint: queue.example, tls: {min_version: 1.3}}\n")
+    fleet.cli("connections set queue -f other.yaml")
+    fleet.roll("connections rollout queue --all --batch 100")
+    for agent in fleet.agents.values():
+        equal(agent.event("other_connection")["endpoint"], "queue.example", agent.name)
+    equal(len(fleet.server.agents()), 4, "agents")
+
+
+def test_offered_telemetry_destinations_deliver_to_a_collector_by_selector(world: World) -> None:
+    fleet = Fleet(world, "--own-telemetry")
+    config, output, port = world.folder / "collector.yaml", world.folder / "out.json", peers.free_port()
+    config.write_text(COLLECTOR)
+    world.start("collector", [BIN / "collector", "--config", config], env={"PORT": str(port), "OUT": str(output)}).line("Everything is ready")
+    fleet.cli(f"connections set own --own-telemetry http://127.0.0.1:{port}")
+    fleet.roll("connections rollout own -l service.name!=go-http --batch 100")
+    for text in ("go-ws", "ours-ws", "ours-http", "resourceSpans", "resourceLogs"):
+        wait_for(text, lambda text=text: text in output.read_text())
+    equal(fleet.agents["go-http"].of("connection_settings"), [], "offers to an agent that the selector omits")
+    fleet.roll("assignments rm connection/own --clear")
