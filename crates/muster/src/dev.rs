@@ -222,6 +222,9 @@ fn greeting(started: &Started, data_dir: &Path, host: &Result<host::Options, Str
         format!("agents    {}", started.addresses.opamp),
     ];
     lines.push(match host {
+        #[cfg(not(target_os = "linux"))]
+        Ok(options) => match *options {},
+        #[cfg(target_os = "linux")]
         Ok(options) => format!("host      this machine, with the engine at {}", options.docker.display()),
         Err(why) => format!("host      none: {why}"),
     });

@@ -118,7 +118,9 @@ impl Store {
                 path: directory.to_owned(),
                 source: error.into(),
             })?;
-            Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
+            // The width of these fields depends on the platform.
+            let bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+            Ok(u64::try_from(bytes).unwrap_or(u64::MAX))
         })
         .await
     }

@@ -76,7 +76,9 @@ fn room(directory: &Path) -> Finding {
     let Ok(disk) = nix::sys::statvfs::statvfs(place) else {
         return Finding::skipped(check, format!("cannot get the free disk space of {}", place.display()));
     };
-    let bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
+    // The width of these fields depends on the platform.
+    let bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
     let text = format!("{} MiB free at {}", bytes / 1024 / 1024, place.display());
     match bytes {
         ..NO_ROOM => Finding::failed(check, text, "free up disk space: the database cannot be written"),

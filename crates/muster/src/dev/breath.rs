@@ -17,6 +17,8 @@ pub(super) fn health(started: u64) -> ComponentHealth {
         ("output/demo".to_owned(), part(started, Ok("exports nothing".to_owned()))),
     ]
     .into_iter()
+    // The inputs read /proc.
+    .filter(|(name, _)| cfg!(target_os = "linux") || !name.starts_with("input/"))
     .collect();
     let sick: Vec<&str> =
         parts.iter().filter(|(_, part)| !part.healthy).map(|(name, _)| name.as_str()).collect();
