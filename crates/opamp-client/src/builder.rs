@@ -14,13 +14,15 @@ use opamp_proto::{AgentCapabilities, InstanceUid};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::connections::routes::LocalSettings;
 use crate::dial::Way;
 use crate::events::{Events, Queue};
+use crate::flows::{self, Flows};
 use crate::headers::{FixedHeaders, HeadersProvider};
 use crate::runner::Runner;
 use crate::storage::{MemoryStorage, Storage};
 use crate::tls::{InvalidTls, Tls};
-use crate::{Client, Endpoint, InvalidEndpoint};
+use crate::{Client, Endpoint, InvalidEndpoint, OtherConnections, Packages};
 
 /// A client that has not started.
 pub struct Builder {
@@ -39,6 +41,8 @@ pub struct Builder {
     max_message: MessageLimit,
     max_redirects: u32,
     gzip_requests: bool,
+    flows: flows::Options,
+    allowed_hosts: Option<Vec<String>>,
 }
 
 /// Why a client cannot start.
@@ -85,6 +89,8 @@ impl Builder {
             max_message: MessageLimit::default(),
             max_redirects: 5,
             gzip_requests: false,
+            flows: flows::Options::default(),
+            allowed_hosts: None,
         }
     }
 
@@ -137,6 +143,85 @@ impl Builder {
     #[must_use]
     pub fn accept_restart(self) -> Self {
         self.with(Bit::AcceptsRestartCommand)
+    }
+
+    /// Lets the server change the OpAMP endpoint, headers, certificate, TLS options, proxy and heartbeat interval.
+    /// Accepted settings are stored, and override the builder's on later starts.
+    #[must_use]
+    pub fn accept_connection_settings(self) -> Self {
+        self.with_settings(Bit::AcceptsOpAmpConnectionSettings)
+    }
+
+    /// Obtains a client certificate through a CSR and keeps it renewed. Implies
+    /// [`Self::accept_connection_settings`] and needs durable storage.
+    #[must_use]
+    pub fn request_certificate(mut self) -> Self {
+        self.flows.request_certificate = true;
+        self.accept_connection_settings()
+    }
+
+    /// Lets the server configure the agent's other connections. `apply` gets all of them whenever they change: at the
+    /// start, for an offer, and when an offer is reverted. An error, or taking over 60 s, fails the offer.
+    #[must_use]
+    pub fn accept_other_connections<R>(
+        mut self,
+        apply: impl Fn(OtherConnections) -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        R: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.flows.other_connections = Some(Box::new(move |connections| Box::pin(apply(connections))));
+        self.with_settings(Bit::AcceptsOtherConnectionSettings)
+    }
+
+    /// Exports these providers' metrics, traces and logs to the destinations that the server offers.
+    #[cfg(feature = "own-telemetry")]
+    #[must_use]
+    pub fn own_telemetry(mut self, telemetry: crate::OwnTelemetry) -> Self {
+        self.flows.telemetry = Some(telemetry);
+        self.with_settings(Bit::ReportsOwnMetrics).with(Bit::ReportsOwnTraces).with(Bit::ReportsOwnLogs)
+    }
+
+    fn with_settings(mut self, class: Bit) -> Self {
+        self.flows.connection_settings = true;
+        self.with(class).with(Bit::ReportsConnectionSettingsStatus)
+    }
+
+    /// Lets the server install, upgrade and remove packages.
+    #[must_use]
+    pub fn accept_packages(mut self, packages: Packages) -> Self {
+        self.flows.packages = Some(packages);
+        self.with(Bit::AcceptsPackages).with(Bit::ReportsPackageStatuses)
+    }
+
+    /// Announces the custom capabilities whose messages the agent sends and receives.
+    #[must_use]
+    pub fn custom_capabilities(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.status(Status::CustomCapabilities(names.into_iter().map(Into::into).collect()))
+    }
+
+    /// How many outgoing custom messages may wait: 64 by default.
+    #[must_use]
+    pub fn custom_message_queue(mut self, capacity: usize) -> Self {
+        self.flows.custom_queue = Some(capacity);
+        self
+    }
+
+    /// Reports the components of the agent's build: their hash, and all of them when the server asks.
+    #[must_use]
+    pub fn available_components(
+        self,
+        components: std::collections::BTreeMap<String, wire::ComponentDetails>,
+    ) -> Self {
+        self.with(Bit::ReportsAvailableComponents).status(Status::AvailableComponents(components))
+    }
+
+    /// Limits offered endpoints, proxies, downloads and redirects to the builder's own host and these.
+    /// `*.example.com` matches subdomains. By default every host is allowed.
+    #[must_use]
+    pub fn allowed_hosts(mut self, hosts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.allowed_hosts = Some(hosts.into_iter().map(|host| host.as_ref().to_ascii_lowercase()).collect());
+        self
     }
 
     /// Any part of the status at the start. The capability that it needs has to be set beside it.
@@ -263,7 +348,8 @@ impl Builder {
     /// the server is reached is an event.
     pub async fn start(self) -> Result<(Client, Events), BuildError> {
         let endpoint = Endpoint::parse(&self.url)?;
-        let tls = if endpoint.is_tls() || self.max_redirects > 0 { Some(self.tls.build()) } else { None };
+        let tls =
+            if endpoint.is_tls() || self.max_redirects > 0 { Some(self.tls.clone().build()) } else { None };
         // A redirect may lead to TLS; a machine without authorities only matters once it does.
         let tls = match tls {
             Some(Err(_)) if !endpoint.is_tls() => None,
@@ -290,8 +376,12 @@ impl Builder {
             status,
             saved,
         };
-        let session = AgentSession::new(settings, u64::from_le_bytes(random()?))?;
+        let mut session = AgentSession::new(settings, u64::from_le_bytes(random()?))?;
         let way = Way {
+            allowed_hosts: self
+                .allowed_hosts
+                .map(|hosts| hosts.into_iter().chain([endpoint.host().to_owned()]).collect()),
+            proxy: None,
             endpoint,
             tls,
             headers,
@@ -301,18 +391,22 @@ impl Builder {
             gzip_requests: self.gzip_requests,
             keep_alive: self.keep_alive,
         };
-        Ok(spawn(session, way, storage))
+        let durable = storage.lock().unwrap_or_else(PoisonError::into_inner).persists_connection();
+        let local = LocalSettings { way, tls: self.tls, durable };
+        let flows = Flows::start(self.flows, &mut session, local, storage.clone()).await;
+        Ok(spawn(session, flows.map_err(|reason| BuildError::Storage(io::Error::other(reason)))?, storage))
     }
 }
 
-fn spawn(session: AgentSession, way: Way, storage: Arc<Mutex<dyn Storage>>) -> (Client, Events) {
+fn spawn(session: AgentSession, flows: Flows, storage: Arc<Mutex<dyn Storage>>) -> (Client, Events) {
     let (commands, received) = mpsc::unbounded_channel();
     let (uid, uid_seen) = watch::channel(session.instance_uid());
     let (running, running_seen) = watch::channel(());
     let events = Arc::new(Queue::default());
     let runner = Runner {
         session,
-        way: Arc::new(way),
+        way: flows.way(),
+        flows,
         storage,
         commands: received,
         events: events.clone(),
@@ -333,7 +427,7 @@ fn load(storage: Arc<Mutex<dyn Storage>>) -> impl Future<Output = io::Result<Opt
     async { load.await.map_err(io::Error::other)? }
 }
 
-fn attribute(key: impl Into<String>, value: impl Into<String>) -> wire::KeyValue {
+pub(crate) fn attribute(key: impl Into<String>, value: impl Into<String>) -> wire::KeyValue {
     let value = wire::AnyValue { value: Some(Value::StringValue(value.into())) };
     wire::KeyValue { key: key.into(), value: Some(value) }
 }

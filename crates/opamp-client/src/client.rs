@@ -3,15 +3,16 @@
 use bytes::Bytes;
 use opamp_proto::agent::{ConfigOutcome, Input, Status};
 use opamp_proto::{AgentCapabilities, InstanceUid, wire};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::Builder;
+use crate::runner::Request;
+use crate::{Builder, CustomMessageError};
 
 /// A running client. Clones speak for the same agent; when the last one is dropped, the client says goodbye
 /// to the server and ends in the background.
 #[derive(Debug, Clone)]
 pub struct Client {
-    pub(crate) commands: mpsc::UnboundedSender<Input>,
+    pub(crate) commands: mpsc::UnboundedSender<Request>,
     pub(crate) uid: watch::Receiver<InstanceUid>,
     pub(crate) running: watch::Receiver<()>,
 }
@@ -63,6 +64,19 @@ impl Client {
         self.command(Input::ConfigApplied { hash, outcome: ConfigOutcome::Failed(error.into()) });
     }
 
+    /// Queues a custom message. Messages are sent in order; the protocol does not acknowledge them.
+    pub async fn send_custom_message(&self, message: wire::CustomMessage) -> Result<(), CustomMessageError> {
+        let (reply, queued) = oneshot::channel();
+        let _ = self.commands.send(Request::Custom(message, reply));
+        queued.await.unwrap_or(Err(CustomMessageError::Stopped))
+    }
+
+    /// Requests a new key and certificate now, unless a request or offer is in progress.
+    /// Needs [`Builder::request_certificate`].
+    pub fn renew_certificate(&self) {
+        let _ = self.commands.send(Request::RenewCertificate);
+    }
+
     /// Leaves the server in good order and connects again at once.
     pub fn reconnect(&self) {
         self.command(Input::Reconnect);
@@ -79,6 +93,6 @@ impl Client {
 
     fn command(&self, input: Input) {
         // A client that has stopped has nobody to tell.
-        let _ = self.commands.send(input);
+        let _ = self.commands.send(Request::Input(input));
     }
 }

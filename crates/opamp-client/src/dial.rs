@@ -17,6 +17,7 @@ use crate::endpoint::Endpoint;
 use crate::headers::HeadersProvider;
 
 /// Everything that attempts have in common.
+#[derive(Clone)]
 pub(crate) struct Way {
     pub(crate) endpoint: Endpoint,
     pub(crate) tls: Option<Arc<ClientConfig>>,
@@ -29,6 +30,24 @@ pub(crate) struct Way {
     pub(crate) gzip_requests: bool,
     /// Silence after which a WebSocket is pinged, and then that again before it is given up (`C22`).
     pub(crate) keep_alive: Duration,
+    /// An offered proxy, which takes precedence over the environment.
+    pub(crate) proxy: Option<Proxy>,
+    /// The hosts that may be dialled; `None` allows all.
+    pub(crate) allowed_hosts: Option<Arc<[String]>>,
+}
+
+impl Way {
+    pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
+        let host = host.to_ascii_lowercase();
+        let matches = |allowed: &String| match allowed.strip_prefix("*.") {
+            Some(domain) => host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')),
+            None => *allowed == host,
+        };
+        if self.allowed_hosts.as_ref().is_none_or(|hosts| hosts.iter().any(matches)) {
+            return Ok(());
+        }
+        Err(format!("host {host:?} is not on the agent's allow list"))
+    }
 }
 
 /// How long one of several addresses may keep us from the next.
@@ -38,34 +57,50 @@ pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-pub(crate) async fn dial(
-    endpoint: &Endpoint,
-    tls: Option<&Arc<ClientConfig>>,
-) -> Result<Box<dyn Io>, Failure> {
-    let tcp = connect(endpoint).await.map_err(Failure::Broken)?;
-    // Small messages that must not wait for each other; it is no failure where it cannot be set.
-    let _ = tcp.set_nodelay(true);
-    match tls.filter(|_| endpoint.is_tls()) {
-        None => Ok(Box::new(tcp)),
-        Some(config) => {
-            let name = ServerName::try_from(endpoint.host().to_owned()).map_err(|_| {
-                Failure::Broken(format!("{:?} cannot be the name of a TLS server", endpoint.host()))
-            })?;
-            let connecting = TlsConnector::from(config.clone()).connect(name, tcp);
-            let stream = connecting.await.map_err(|error| Failure::Broken(tls_error(endpoint, &error)))?;
-            Ok(Box::new(stream))
-        }
+pub(crate) async fn dial(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, Failure> {
+    way.check_host(endpoint.host()).map_err(Failure::Protocol)?;
+    let stream = connect(way, endpoint).await.map_err(Failure::Broken)?;
+    if !endpoint.is_tls() {
+        return Ok(stream);
     }
+    handshake(way, endpoint.host(), stream).await.map_err(|error| match trust::cause(&error) {
+        // Unlike a network error, a failed TLS check reverts candidate settings at once.
+        Some(_) => Failure::Protocol(tls_error(endpoint, &error)),
+        None => Failure::Broken(tls_error(endpoint, &error)),
+    })
 }
 
-async fn connect(endpoint: &Endpoint) -> Result<TcpStream, String> {
+async fn handshake(way: &Way, host: &str, stream: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
+    let config = way.tls.clone().ok_or_else(|| io::Error::other(crate::InvalidTls::NoAuthority))?;
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
+}
+
+async fn connect(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, String> {
     let (host, port) = (endpoint.host(), endpoint.port());
-    if endpoint.is_tls()
-        && let Some(proxy) = Proxy::from_env(host, port)?
-    {
-        return proxy.tunnel(connect_directly(proxy.address()).await).await;
+    let proxy = match &way.proxy {
+        Some(proxy) => Some(proxy.with_target(host, port)),
+        None if endpoint.is_tls() => Proxy::from_env(host, port)?,
+        None => None,
+    };
+    let Some(proxy) = proxy else { return connect_directly((host, port)).await.map(without_delay) };
+    if proxy.is_socks() {
+        return proxy.connect_socks().await.map(without_delay);
     }
-    connect_directly((host, port)).await
+    let stream = match connect_directly(proxy.address()).await.map(without_delay) {
+        // PROXY-4: the proxy gets the TLS settings of the connection that it carries.
+        Ok(stream) if proxy.is_tls() => {
+            handshake(way, proxy.address().0, stream).await.map_err(|error| error.to_string())
+        }
+        other => other,
+    };
+    proxy.tunnel(stream).await
+}
+
+fn without_delay(tcp: TcpStream) -> Box<dyn Io> {
+    // Messages are small and must not wait for each other. Failing to set this is harmless.
+    let _ = tcp.set_nodelay(true);
+    Box::new(tcp)
 }
 
 async fn connect_directly((host, port): (&str, u16)) -> Result<TcpStream, String> {

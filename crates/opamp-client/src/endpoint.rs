@@ -4,7 +4,7 @@ use opamp_proto::agent::Transport;
 use url::Url;
 
 /// The path that is taken when the URL has none (MODEL-7).
-const DEFAULT_PATH: &str = "/v1/opamp";
+pub(crate) const DEFAULT_PATH: &str = "/v1/opamp";
 
 /// A server's address, checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +35,23 @@ impl Endpoint {
     /// Reads `ws://`, `wss://`, `http://` or `https://`; without a path it is `/v1/opamp`. Without a port it
     /// is the scheme's own (80 or 443), as everywhere on the web.
     pub fn parse(text: &str) -> Result<Self, InvalidEndpoint> {
+        Self::parse_with_path(text, DEFAULT_PATH)
+    }
+
+    /// An `http://` or `https://` URL for downloads and telemetry.
+    pub(crate) fn parse_http(text: &str, default_path: &str) -> Result<Self, String> {
+        match Self::parse_with_path(text, default_path) {
+            Ok(endpoint) if endpoint.transport == Transport::Http => Ok(endpoint),
+            Err(error @ InvalidEndpoint::Credentials) => Err(error.to_string()),
+            _ => Err("invalid URL: expected http:// or https://".to_owned()),
+        }
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        self.url.as_str()
+    }
+
+    fn parse_with_path(text: &str, default_path: &str) -> Result<Self, InvalidEndpoint> {
         let mut url = Url::parse(text).map_err(InvalidEndpoint::NotAUrl)?;
         let (transport, tls) = match url.scheme() {
             "ws" => (Transport::WebSocket, false),
@@ -50,7 +67,7 @@ impl Endpoint {
             return Err(InvalidEndpoint::Credentials);
         }
         if url.path() == "/" || url.path().is_empty() {
-            url.set_path(DEFAULT_PATH);
+            url.set_path(default_path);
         }
         url.set_fragment(None);
         Ok(Self { url, transport, tls })
@@ -91,7 +108,7 @@ impl Endpoint {
     }
 
     /// Follows a `Location`. A redirect stays on the transport, and never goes from TLS to plain text.
-    pub(crate) fn redirected(&self, location: &str) -> Result<Self, String> {
+    pub(crate) fn redirected(&self, location: &str, default_path: &str) -> Result<Self, String> {
         let mut url =
             self.url.join(location).map_err(|error| format!("the redirect's location is no URL: {error}"))?;
         let tls = matches!(url.scheme(), "https" | "wss");
@@ -108,7 +125,8 @@ impl Endpoint {
             (Transport::Http, true) => "https",
         };
         url.set_scheme(scheme).map_err(|()| "the redirect's location cannot be used".to_owned())?;
-        Self::parse(url.as_str()).map_err(|error| format!("the redirect's location cannot be used: {error}"))
+        Self::parse_with_path(url.as_str(), default_path)
+            .map_err(|error| format!("the redirect's location cannot be used: {error}"))
     }
 
     /// Whether credentials for `self` may be shown to `other`: the same host and port, or the same host's

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use opamp_proto::wire::AgentConfigMap;
+use opamp_proto::wire::{self, AgentConfigMap};
 use opamp_proto::{InstanceUid, ServerCapabilities};
 use tokio::sync::Notify;
 
@@ -58,6 +58,38 @@ pub enum Event {
     },
 }
 
+/// An [`Event`], or news from one of the optional flows.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Notification {
+    /// What [`Events::next`] would return.
+    Event(Event),
+    /// An offer of connection settings ended as APPLIED or FAILED.
+    ConnectionSettings(wire::ConnectionSettingsStatus),
+    /// The server refused the CSR, or its certificate did not work. The client asks again within an hour.
+    CertificateRefused {
+        /// The cause.
+        reason: String,
+    },
+    /// A package was installed and accepted.
+    PackageInstalled(crate::Package),
+    /// A package was deleted because it is no longer offered.
+    PackageRemoved(crate::Package),
+    /// An install or removal failed or was cancelled. The agent keeps what it had.
+    PackageFailed {
+        /// The package.
+        name: String,
+        /// The offered version; empty for a removal.
+        version: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The server's custom capabilities changed.
+    ServerCustomCapabilities(Vec<String>),
+    /// A custom message for one of the agent's capabilities.
+    CustomMessage(wire::CustomMessage),
+}
+
 /// A configuration that the server wants the agent to run on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RemoteConfig {
@@ -81,7 +113,7 @@ pub(crate) struct Queue {
 
 #[derive(Debug, Default)]
 struct Inner {
-    events: VecDeque<Event>,
+    events: VecDeque<Notification>,
     ended: bool,
     abandoned: bool,
 }
@@ -92,7 +124,17 @@ impl Events {
     }
 
     /// The next event; `None` after the client has stopped. Safe to cancel.
+    /// Other notifications are discarded.
     pub async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Notification::Event(event) = self.next_notification().await? {
+                return Some(event);
+            }
+        }
+    }
+
+    /// Like [`Self::next`], including connection settings, packages and custom messages. Safe to cancel.
+    pub async fn next_notification(&mut self) -> Option<Notification> {
         loop {
             let changed = self.queue.changed.notified();
             {
@@ -123,16 +165,25 @@ impl Queue {
     }
 
     pub(crate) fn push(&self, event: Event) {
+        self.notify(Notification::Event(event));
+    }
+
+    pub(crate) fn notify(&self, event: Notification) {
+        let is_config = |it: &Notification| matches!(it, Notification::Event(Event::RemoteConfig(_)));
         let mut inner = self.lock();
         if inner.abandoned {
             return;
         }
-        if matches!(event, Event::RemoteConfig(_)) {
-            inner.events.retain(|waiting| !matches!(waiting, Event::RemoteConfig(_)));
+        if is_config(&event) {
+            inner.events.retain(|waiting| !is_config(waiting));
         }
         if inner.events.len() >= MAX_WAITING {
-            let oldest = inner.events.iter().position(|waiting| !matches!(waiting, Event::RemoteConfig(_)));
-            inner.events.remove(oldest.unwrap_or(0));
+            let oldest = inner.events.iter().position(|waiting| !is_config(waiting));
+            if let Some(Notification::CustomMessage(_)) = inner.events.remove(oldest.unwrap_or(0)) {
+                tracing::warn!(
+                    "dropped a custom message because the application is not reading notifications"
+                );
+            }
         }
         inner.events.push_back(event);
         drop(inner);

@@ -44,7 +44,7 @@ impl Drop for Connection {
 
 impl Connection {
     pub(crate) async fn open(way: &Way, endpoint: &Endpoint) -> Result<Self, Failure> {
-        let stream = dial(endpoint, way.tls.as_ref()).await?;
+        let stream = dial(way, endpoint).await?;
         let (sender, connection) = handshake(TokioIo::new(stream))
             .await
             .map_err(|error| Failure::Broken(hyper_error(endpoint, &error)))?;
@@ -232,6 +232,16 @@ pub(crate) fn redirect(
     endpoint: &Endpoint,
     response: &Response<Incoming>,
 ) -> Result<Option<Endpoint>, Failure> {
+    let next = location(endpoint, response)?
+        .map(|location| endpoint.redirected(location, crate::endpoint::DEFAULT_PATH));
+    next.transpose().map_err(Failure::Broken)
+}
+
+/// The `Location` header, if the response is a redirect.
+pub(crate) fn location<'a>(
+    endpoint: &Endpoint,
+    response: &'a Response<Incoming>,
+) -> Result<Option<&'a str>, Failure> {
     if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
         return Ok(None);
     }
@@ -239,7 +249,7 @@ pub(crate) fn redirect(
     let location = location.ok_or_else(|| {
         Failure::Broken(format!("{} redirects without saying where to", endpoint.authority()))
     })?;
-    endpoint.redirected(location).map(Some).map_err(Failure::Broken)
+    Ok(Some(location))
 }
 
 pub(crate) fn too_many_redirects(way: &Way) -> Failure {
@@ -269,7 +279,7 @@ pub(crate) fn status_failure(endpoint: &Endpoint, status: StatusCode, headers: &
 }
 
 /// `Retry-After` in both of its forms; a date in the past is zero, anything else nothing (`C5`).
-fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) {
         return Some(Duration::from_secs(value.parse().unwrap_or(u64::MAX)));

@@ -1,9 +1,12 @@
 //! An OpAMP client: sockets, timers and storage around the agent session of `opamp-proto`.
 //!
-//! Commands go in through [`Client`], events come out of [`Events`]; nothing is called back, so there is no
-//! lock to hold and no order to guess. Both transports are here: `ws://` and `wss://` open a WebSocket,
+//! Commands go in through [`Client`], events come out of [`Events`].
+//! Both transports are here: `ws://` and `wss://` open a WebSocket,
 //! `http://` and `https://` poll. The client reconnects, backs off, resends and reports by itself, as the
 //! specification says; an application says what its state is and hears what the server wants.
+//!
+//! Connection settings, client certificates, [`Packages`], custom messages and own telemetry (cargo feature
+//! `own-telemetry`) are enabled on the [`Builder`] and reported through [`Events::next_notification`].
 //!
 //! TLS connections go through the HTTP proxy in `HTTPS_PROXY`, unless the server is on loopback or in `NO_PROXY`.
 //!
@@ -17,22 +20,35 @@
 
 mod builder;
 mod client;
+mod connections;
 mod dial;
 mod endpoint;
 mod events;
+mod flows;
 mod headers;
+mod hook;
 mod http;
+mod packages;
 mod runner;
 mod storage;
+#[cfg(feature = "own-telemetry")]
+mod telemetry;
 mod tls;
 mod ws;
 
 pub use builder::{BuildError, Builder};
 pub use client::Client;
+pub use connections::OtherConnections;
 pub use endpoint::{Endpoint, InvalidEndpoint};
-pub use events::{Event, Events, RemoteConfig};
+pub use events::{Event, Events, Notification, RemoteConfig};
 pub use headers::{HeadersFuture, HeadersProvider};
+pub use hook::HookFuture;
 pub use opamp_proto as proto;
-pub use opamp_proto::agent::{Saved, SavedConfig, Timing};
+pub use opamp_proto::agent::{ConnectionState, CustomMessageError, Saved, SavedConfig, Timing};
+#[cfg(feature = "own-telemetry")]
+pub use opentelemetry;
+pub use packages::{InvalidPackageKey, Package, PackageHook, PackageLimits, Packages};
 pub use storage::{FileStorage, MemoryStorage, Storage};
+#[cfg(feature = "own-telemetry")]
+pub use telemetry::{OwnTelemetry, TelemetryError};
 pub use tls::{InvalidTls, SpkiPin, Tls};

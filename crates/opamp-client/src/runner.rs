@@ -2,30 +2,44 @@
 //! session, and the session's outputs to the server, to storage and to the application. It never waits for the
 //! network itself: a carrier task does, and can be dropped at any moment.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use opamp_proto::agent::{self, AgentSession, Input, Output, Restarting, Saved, Transport};
+use opamp_proto::agent::{
+    self, Action, AgentSession, CustomMessageError, Input, Output, Restarting, Saved, Transport,
+};
 use opamp_proto::{InstanceUid, Moment};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::connections::Prepared;
 use crate::dial::Way;
-use crate::events::{Event, Queue, RemoteConfig};
-use crate::storage::Storage;
+use crate::events::{Event, Notification, Queue, RemoteConfig};
+use crate::flows::Flows;
+use crate::storage::{Storage, with_storage};
 use crate::ws::Order;
 use crate::{http, ws};
 
 /// What a connection heard, with the number of the connection: what an old one still says is told apart.
 type Numbered = (u64, Input);
 
+/// What the application and the workers ask of the runner.
+pub(crate) enum Request {
+    Input(Input),
+    Custom(opamp_proto::wire::CustomMessage, oneshot::Sender<Result<(), CustomMessageError>>),
+    RenewCertificate,
+    Prepared(Prepared),
+    Notify(Notification),
+}
+
 pub(crate) struct Runner {
+    pub(crate) flows: Flows,
     pub(crate) session: AgentSession,
     pub(crate) way: Arc<Way>,
     pub(crate) storage: Arc<Mutex<dyn Storage>>,
-    pub(crate) commands: mpsc::UnboundedReceiver<Input>,
+    pub(crate) commands: mpsc::UnboundedReceiver<Request>,
     pub(crate) events: Arc<Queue>,
     pub(crate) uid: watch::Sender<InstanceUid>,
     /// Dropped at the very end: whoever waits for the stop waits for that.
@@ -63,8 +77,12 @@ impl Inputs {
 impl Runner {
     pub(crate) async fn run(mut self) {
         self.handle(Input::Start);
+        let mut abandoned = false;
         while self.carry_out().await {
-            let next = self.session.poll_timeout();
+            #[cfg(feature = "own-telemetry")]
+            self.flows.update_telemetry(&self.session);
+            let renewal = self.flows.renewal_check(self.session.connection_state());
+            let next = self.session.poll_timeout().into_iter().chain(renewal).min();
             let timer = async {
                 match next {
                     Some(moment) => {
@@ -73,27 +91,52 @@ impl Runner {
                     None => std::future::pending().await,
                 }
             };
-            let input = tokio::select! {
+            let request = tokio::select! {
                 // The application that let go of its handle wants no more agent.
-                command = self.commands.recv() => command.unwrap_or(Input::Stop),
+                command = self.commands.recv(), if !abandoned => {
+                    abandoned = command.is_none();
+                    command.unwrap_or(Request::Input(Input::Stop))
+                }
+                Some(result) = self.flows.results.recv() => result,
                 Some((generation, input)) = self.inputs.1.recv() => {
                     if generation != self.generation {
                         continue;
                     }
-                    input
+                    Request::Input(input)
                 }
-                () = timer => Input::Timer,
+                () = timer => Request::Input(Input::Timer),
             };
-            self.handle(input);
+            self.serve(request);
         }
         self.drop_carrier().await;
+        self.flows.stop().await;
         self.events.end();
         drop(self.running);
+    }
+
+    fn serve(&mut self, request: Request) {
+        let now = self.now();
+        match request {
+            Request::Input(Input::Timer) => {
+                self.flows.renew(&mut self.session, now, false);
+                self.handle(Input::Timer);
+            }
+            Request::Input(input) => self.handle(input),
+            Request::Custom(message, reply) => {
+                let _ = reply.send(self.session.send_custom_message(now, message));
+            }
+            Request::RenewCertificate => self.flows.renew(&mut self.session, now, true),
+            Request::Prepared(prepared) => self.session.command(now, self.flows.prepared(prepared)),
+            Request::Notify(notification) => self.events.notify(notification),
+        }
     }
 
     fn handle(&mut self, input: Input) {
         if matches!(input, Input::Failed(_)) && self.way.endpoint.transport() == Transport::WebSocket {
             // The carrier has ended; the next one is another generation.
+            self.carrier = None;
+        } else if matches!(input, Input::Failed(_)) && !Arc::ptr_eq(&self.way, &self.flows.way()) {
+            // The HTTP carrier's route is stale, for example because its certificate has expired.
             self.carrier = None;
         }
         let now = self.now();
@@ -109,6 +152,17 @@ impl Runner {
 
     /// False: the session is over.
     async fn carry_out(&mut self) -> bool {
+        while let Some(action) = self.session.poll_action() {
+            let switches = matches!(action, Action::UseCandidateSettings | Action::UseAcceptedSettings);
+            let now = self.now();
+            if let Some(notification) = self.flows.perform(action, &mut self.session, now).await {
+                self.events.notify(notification);
+            }
+            if switches {
+                self.drop_carrier().await;
+                self.way = self.flows.way();
+            }
+        }
         while let Some(output) = self.session.poll_output() {
             match output {
                 Output::Persist(saved) => self.persist(saved).await,
@@ -132,6 +186,7 @@ impl Runner {
 
     async fn connect(&mut self) {
         self.drop_carrier().await;
+        self.way = self.flows.way();
         let (orders, received) = mpsc::unbounded_channel();
         let (way, inputs) = (self.way.clone(), self.inputs());
         let task = tokio::spawn(async move {
@@ -156,6 +211,7 @@ impl Runner {
     }
 
     fn http_carrier(&mut self) -> Carrier {
+        self.way = self.flows.way();
         let (orders, mut received) = mpsc::unbounded_channel::<(InstanceUid, Bytes)>();
         let (way, inputs) = (self.way.clone(), self.inputs());
         let task = tokio::spawn(async move {
@@ -187,20 +243,14 @@ impl Runner {
 
     async fn persist(&mut self, saved: Saved) {
         let _ = self.uid.send(saved.instance_uid);
-        let storage = self.storage.clone();
-        let stored = tokio::task::spawn_blocking(move || {
-            storage.lock().unwrap_or_else(PoisonError::into_inner).save(&saved)
-        });
-        let reason = match stored.await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(error) => error.to_string(),
+        let Err(reason) = with_storage(&self.storage, move |storage| storage.save(&saved)).await else {
+            return;
         };
         tracing::error!(reason, "the agent's state could not be stored");
         self.events.push(Event::StorageFailed { reason });
     }
 
-    fn tell(&self, event: agent::Event) {
+    fn tell(&mut self, event: agent::Event) {
         let event = match event {
             agent::Event::Connected { server } => {
                 tracing::info!(endpoint = %self.way.endpoint, "connected");
@@ -215,7 +265,10 @@ impl Runner {
                 Event::Disconnected { reason, retry_in }
             }
             agent::Event::FullStateRequested => Event::FullStateRequested,
-            agent::Event::InstanceUidChanged { old, new } => Event::InstanceUidChanged { old, new },
+            agent::Event::InstanceUidChanged { old, new } => {
+                self.flows.instance_uid_changed();
+                Event::InstanceUidChanged { old, new }
+            }
             agent::Event::RestartRequested => Event::RestartRequested,
             agent::Event::MessageRefused { reason } => {
                 tracing::warn!(reason, "the server refused a message");

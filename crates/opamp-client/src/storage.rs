@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use opamp_proto::agent::{Saved, SavedConfig};
+use opamp_proto::agent::{ConnectionState, Saved, SavedConfig};
 use opamp_proto::wire::RemoteConfigStatuses;
 
 /// Keeps an agent's state. Called from a thread that may block.
@@ -14,6 +15,21 @@ pub trait Storage: Send + 'static {
     fn load(&mut self) -> io::Result<Option<Saved>>;
     /// Stores durably: when this returns, a crash no longer loses it.
     fn save(&mut self, saved: &Saved) -> io::Result<()>;
+
+    /// Whether [`Self::save_connection`] survives a restart. If not, offered certificates are rejected (CONN-25).
+    fn persists_connection(&self) -> bool {
+        false
+    }
+
+    /// The connection settings that were stored last.
+    fn load_connection(&mut self) -> io::Result<Option<ConnectionState>> {
+        Ok(None)
+    }
+
+    /// Stores connection settings atomically and durably. They contain tokens and private keys.
+    fn save_connection(&mut self, _state: &ConnectionState) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Keeps state for the life of the process only.
@@ -32,7 +48,7 @@ impl Storage for MemoryStorage {
 }
 
 /// Keeps state in one small text file with mode 0600, replaced as a whole (`C38`): a crash leaves either the
-/// old file or the new one.
+/// old file or the new one. Offered connection settings go into `opamp-connection` beside it, in the same way.
 #[derive(Debug)]
 pub struct FileStorage {
     path: PathBuf,
@@ -40,6 +56,9 @@ pub struct FileStorage {
 
 /// First line of the file: its format, so that a later one can be told from it.
 const FORMAT: &str = "opamp-client-state 1";
+
+const CONNECTION_FILE: &str = "opamp-connection";
+const CONNECTION_FORMAT: &str = "opamp-client-connection 1\n";
 
 impl FileStorage {
     /// `directory/opamp-state`; the directory is made when the first state is stored.
@@ -65,19 +84,65 @@ impl Storage for FileStorage {
     }
 
     fn save(&mut self, saved: &Saved) -> io::Result<()> {
-        let directory = self.path.parent().unwrap_or_else(|| Path::new("."));
-        fs::create_dir_all(directory)?;
-        let temporary = self.path.with_extension("new");
-        // A file that a crash left behind could have any mode; a new one has ours from its first byte on.
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(print(saved).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &self.path)?;
-        fs::File::open(directory)?.sync_all()
+        write_atomically(&self.path, print(saved).as_bytes())
+    }
+
+    fn persists_connection(&self) -> bool {
+        true
+    }
+
+    fn load_connection(&mut self) -> io::Result<Option<ConnectionState>> {
+        read_record(&self.path.with_file_name(CONNECTION_FILE), CONNECTION_FORMAT)
+    }
+
+    fn save_connection(&mut self, state: &ConnectionState) -> io::Result<()> {
+        write_record(&self.path.with_file_name(CONNECTION_FILE), CONNECTION_FORMAT, state)
+    }
+}
+
+/// Calls the storage on a thread that may block.
+pub(crate) async fn with_storage<T: Send + 'static>(
+    storage: &Arc<Mutex<dyn Storage>>,
+    work: impl FnOnce(&mut dyn Storage) -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let storage = storage.clone();
+    crate::hook::blocking(move || {
+        work(&mut *storage.lock().unwrap_or_else(PoisonError::into_inner)).map_err(|error| error.to_string())
+    })
+    .await
+}
+
+/// Reads a format line followed by one length-delimited protobuf message.
+pub(crate) fn read_record<M: prost::Message + Default>(path: &Path, format: &str) -> io::Result<Option<M>> {
+    let Some(bytes) = ignore_missing(fs::read(path).map(Some))? else { return Ok(None) };
+    let record = bytes.strip_prefix(format.as_bytes()).and_then(|body| M::decode_length_delimited(body).ok());
+    record.map(Some).ok_or_else(|| {
+        let reason = format!("{} is damaged or from a newer version; restore or delete it", path.display());
+        io::Error::new(io::ErrorKind::InvalidData, reason)
+    })
+}
+
+pub(crate) fn write_record(path: &Path, format: &str, record: &impl prost::Message) -> io::Result<()> {
+    write_atomically(path, &[format.as_bytes(), &record.encode_length_delimited_to_vec()].concat())
+}
+
+fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let directory = path.parent().unwrap_or_else(|| Path::new("."));
+    fs::create_dir_all(directory)?;
+    let temporary = path.with_extension("new");
+    // A file that a crash left behind could have any mode; a new one has ours from its first byte on.
+    ignore_missing(fs::remove_file(&temporary))?;
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    fs::File::open(directory)?.sync_all()
+}
+
+pub(crate) fn ignore_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        other => other,
     }
 }
 

@@ -1,6 +1,8 @@
 //! TLS towards the server: verified by default (`C27`), with the system's certificate authorities, others on
 //! top, pinned keys in their place, and a certificate of the agent's own where the server wants one.
 
+mod offered;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,13 +16,27 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 pub struct SpkiPin([u8; 32]);
 
 /// How to trust the server and how to be known to it.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Tls {
     extra_ca: Vec<CertificateDer<'static>>,
     pins: Vec<SpkiPin>,
-    identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
+    identity: Option<Arc<Identity>>,
     without_system_ca: bool,
     insecure: bool,
+    insecure_offers: bool,
+    cipher_suites: Option<Vec<rustls::CipherSuite>>,
+}
+
+struct Identity {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    key_pem: Vec<u8>,
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").finish_non_exhaustive()
+    }
 }
 
 /// Why TLS cannot be set up.
@@ -81,9 +97,10 @@ impl Tls {
     pub fn with_client_certificate_pem(mut self, chain: &[u8], key: &[u8]) -> Result<Self, InvalidTls> {
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
         let certificates = certificates.map_err(|error| InvalidTls::Identity(error.to_string()))?;
+        let key_pem = key.to_vec();
         let key =
             PrivateKeyDer::from_pem_slice(key).map_err(|error| InvalidTls::Identity(error.to_string()))?;
-        self.identity = Some((certificates, key));
+        self.identity = Some(Arc::new(Identity { chain: certificates, key, key_pem }));
         Ok(self)
     }
 
@@ -94,13 +111,21 @@ impl Tls {
         self
     }
 
+    /// Lets the server turn off certificate verification, or move the agent from TLS to plain text.
+    #[must_use]
+    pub fn danger_allow_insecure_offers(mut self) -> Self {
+        self.insecure_offers = true;
+        self
+    }
+
     pub(crate) fn build(self) -> Result<Arc<ClientConfig>, InvalidTls> {
         let setup = |error: rustls::Error| InvalidTls::Setup(error.to_string());
-        let builder = trust::client(self.trust()?).map_err(setup)?;
+        let builder =
+            trust::client_with_suites(self.trust()?, self.cipher_suites.as_deref()).map_err(setup)?;
         let mut config = match self.identity {
             None => builder.with_no_client_auth(),
-            Some((chain, key)) => builder
-                .with_client_auth_cert(chain, key)
+            Some(identity) => builder
+                .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
                 .map_err(|error| InvalidTls::Identity(error.to_string()))?,
         };
         config.alpn_protocols = vec![b"http/1.1".to_vec()];

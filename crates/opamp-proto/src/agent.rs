@@ -7,14 +7,21 @@
 //!
 //! Where next: [`input`](Input) and [`output`](Output) are the two vocabularies; `link.rs` is the connection's
 //! life, `inbox.rs` reads what the server sends, `compose.rs` writes what we send, `parts.rs` holds the status.
+//! [`Action`] and [`Command`] add connection settings, certificates, packages and custom messages.
 
+mod action;
 mod backoff;
 mod compose;
 mod config;
+mod connection_settings;
+mod connection_state;
+mod csr;
+mod custom;
 mod inbox;
 mod input;
 mod link;
 mod output;
+mod packages;
 mod parts;
 mod saved;
 mod settings;
@@ -23,9 +30,13 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+pub use action::{Action, Command};
 pub use config::ConfigOutcome;
+pub use connection_state::ConnectionState;
+pub use custom::CustomMessageError;
 pub use input::{Failure, Input};
 pub use output::{Event, Output, Restarting};
+pub use packages::{PackageStep, PackageSync};
 pub use parts::{Status, components_hash};
 pub use saved::{Saved, SavedConfig};
 pub use settings::{InvalidSettings, Settings, Timing, Transport};
@@ -71,6 +82,10 @@ pub struct AgentSession {
     unsaved: bool,
     online: bool,
     outputs: VecDeque<Output>,
+    actions: VecDeque<Action>,
+    connection: connection_settings::Connection,
+    custom: custom::Custom,
+    packages_enabled: bool,
 }
 
 /// Who we are.
@@ -96,7 +111,7 @@ struct Wanted {
     full: bool,
     components: bool,
     /// With the next message, which this alone does not hurry.
-    config_status: bool,
+    repeat: PartSet,
 }
 
 impl AgentSession {
@@ -136,6 +151,10 @@ impl AgentSession {
             unsaved,
             online: false,
             outputs: VecDeque::new(),
+            actions: VecDeque::new(),
+            connection: connection_settings::Connection::default(),
+            custom: custom::Custom::default(),
+            packages_enabled: false,
         })
     }
 

@@ -1,9 +1,12 @@
-//! `HTTPS_PROXY` and `NO_PROXY`: proxy selection and the CONNECT tunnel. TLS runs end to end inside the tunnel.
+//! HTTP CONNECT and SOCKS5 proxies, from `HTTPS_PROXY` and `NO_PROXY` or from a URL. TLS runs end to end in the tunnel.
 
 use std::net::IpAddr;
 
+use http::header::{HOST, HeaderMap, PROXY_AUTHORIZATION};
+use hyper_util::client::legacy::connect::{HttpConnector, proxy::SocksV5};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tower_service::Service as _;
 
 /// The variables that are read. Upper case takes precedence.
 pub const VARIABLES: [[&str; 2]; 2] = [["HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"]];
@@ -11,11 +14,13 @@ pub const VARIABLES: [[&str; 2]; 2] = [["HTTPS_PROXY", "https_proxy"], ["NO_PROX
 /// Longest response head accepted from a proxy, in bytes.
 const MAX_HEAD: usize = 16 * 1024;
 
-/// The HTTP proxy to use for one server.
-#[derive(Debug)]
+/// The proxy to use for one server.
+#[derive(Debug, Clone)]
 pub struct Proxy {
     intercept: Intercept,
     target: String,
+    headers: HeaderMap,
+    from_env: bool,
 }
 
 impl Proxy {
@@ -31,7 +36,7 @@ impl Proxy {
 
     fn select(proxy: &str, exempt: &str, host: &str, port: u16) -> Result<Option<Self>, String> {
         let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let target = authority(host, port);
         // The matcher knows no ports, and applies `*` to names only.
         let is_listed = exempt.split(',').any(|entry| ["*", target.as_str()].contains(&entry.trim()));
         if proxy.is_empty() || is_loopback || is_listed {
@@ -41,7 +46,7 @@ impl Proxy {
         let through = |proxy: &str| Matcher::builder().https(proxy).no(exempt).build().intercept(&uri);
         match through(proxy) {
             Some(intercept) if intercept.uri().scheme_str() == Some("http") => {
-                Ok(Some(Self { intercept, target }))
+                Ok(Some(Self { intercept, target, headers: HeaderMap::new(), from_env: true }))
             }
             // The matcher answers `None` for an exempt server and for an invalid URL; a valid URL tells them apart.
             None if through("http://proxy.invalid").is_none() => Ok(None),
@@ -51,10 +56,64 @@ impl Proxy {
         }
     }
 
+    /// An explicit proxy, with extra headers for CONNECT. Name the server with [`Self::with_target`].
+    ///
+    /// # Errors
+    /// When the URL is invalid or its scheme unsupported. The message omits the URL, which may hold a password.
+    pub fn from_url(url: &str, headers: HeaderMap) -> Result<Self, String> {
+        let intercept = Matcher::builder()
+            .all(url)
+            .build()
+            .intercept(&http::Uri::from_static("https://server.invalid"))
+            .filter(|it| matches!(it.uri().scheme_str(), Some("http" | "https" | "socks5" | "socks5h")))
+            .ok_or("invalid proxy URL: use http://, https:// or socks5://[USER:PASSWORD@]HOST:PORT")?;
+        Ok(Self { intercept, target: String::new(), headers, from_env: false })
+    }
+
+    /// The same proxy, for this server.
+    #[must_use]
+    pub fn with_target(&self, host: &str, port: u16) -> Self {
+        Self { target: authority(host, port), ..self.clone() }
+    }
+
+    /// Whether the connection to the proxy itself uses TLS.
+    pub fn is_tls(&self) -> bool {
+        self.intercept.uri().scheme_str() == Some("https")
+    }
+
+    /// Whether to use [`Self::connect_socks`] instead of [`Self::tunnel`].
+    pub fn is_socks(&self) -> bool {
+        matches!(self.intercept.uri().scheme_str(), Some("socks5" | "socks5h"))
+    }
+
+    /// Connects through a SOCKS5 proxy, which resolves the server's name. The caller sets the deadline.
+    ///
+    /// # Errors
+    /// When the proxy is unreachable or refuses; the message names it.
+    pub async fn connect_socks(&self) -> Result<tokio::net::TcpStream, String> {
+        let ((host, port), target) = (self.address(), &self.target);
+        let failed = |why: String| format!("cannot reach {target} through SOCKS5 proxy {host}:{port}: {why}");
+        let uri = |authority: &str| {
+            format!("http://{authority}").parse::<http::Uri>().map_err(|error| failed(error.to_string()))
+        };
+        let mut socks = SocksV5::new(uri(&authority(host, port))?, HttpConnector::new());
+        if let Some((user, password)) = self.intercept.raw_auth() {
+            socks = socks.with_auth(user.to_owned(), password.to_owned());
+        }
+        Ok(socks.call(uri(target)?).await.map_err(|error| failed(error.to_string()))?.into_inner())
+    }
+
     /// The proxy's host and port.
     pub fn address(&self) -> (&str, u16) {
         let uri = self.intercept.uri();
-        (uri.host().unwrap_or_default().trim_matches(['[', ']']), uri.port_u16().unwrap_or(80))
+        let default_port = if self.is_socks() {
+            1080
+        } else if self.is_tls() {
+            443
+        } else {
+            80
+        };
+        (uri.host().unwrap_or_default().trim_matches(['[', ']']), uri.port_u16().unwrap_or(default_port))
     }
 
     /// Turns a connection to the proxy into a tunnel to the server. The caller sets the deadline.
@@ -66,12 +125,16 @@ impl Proxy {
         connected: Result<S, String>,
     ) -> Result<S, String> {
         let ((host, port), target) = (self.address(), &self.target);
-        let failed = |why: String| format!("cannot reach {target} through HTTPS_PROXY {host}:{port}: {why}");
+        let (source, hint) = if self.from_env { ("HTTPS_PROXY", ", or set NO_PROXY") } else { ("proxy", "") };
+        let failed = |why: String| format!("cannot reach {target} through {source} {host}:{port}: {why}");
         let mut stream = connected.map_err(failed)?;
         let credentials = self.intercept.basic_auth().and_then(|value| value.to_str().ok());
-        let authorization =
-            credentials.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();
-        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{authorization}\r\n");
+        let credentials = credentials.filter(|_| !self.headers.contains_key(PROXY_AUTHORIZATION));
+        let mut headers = credentials.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();
+        for (name, value) in self.headers.iter().filter(|(name, _)| **name != HOST) {
+            headers += &format!("{name}: {}\r\n", String::from_utf8_lossy(value.as_bytes()));
+        }
+        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.map_err(|error| failed(error.to_string()))?;
         // Byte by byte, because what follows the head belongs to TLS.
         let mut head = Vec::new();
@@ -83,12 +146,14 @@ impl Proxy {
         match status.filter(|_| head.len() < MAX_HEAD) {
             Some(200..300) => Ok(stream),
             Some(407) => Err(failed("status 407; check the user and password in the URL".to_owned())),
-            Some(status) => {
-                Err(failed(format!("status {status}; allow CONNECT to this port, or set NO_PROXY")))
-            }
+            Some(status) => Err(failed(format!("status {status}; allow CONNECT to this port{hint}"))),
             None => Err(failed("invalid HTTP response".to_owned())),
         }
     }
+}
+
+fn authority(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

@@ -100,7 +100,21 @@ pub fn add_pinned<'a>(
 /// # Errors
 /// When the cryptography has no cipher for any version of the protocol.
 pub fn client(judge: impl Judge) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = provider();
+    client_with_suites(judge, None)
+}
+
+/// Like [`client`], limited to these cipher suites and thereby to their TLS versions.
+///
+/// # Errors
+/// When no suite is usable.
+pub fn client_with_suites(
+    judge: impl Judge,
+    suites: Option<&[rustls::CipherSuite]>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    let mut provider = provider();
+    if let Some(suites) = suites {
+        Arc::make_mut(&mut provider).cipher_suites.retain(|suite| suites.contains(&suite.suite()));
+    }
     let verifier = Arc::new(Verifier { judge, provider: provider.clone() });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))

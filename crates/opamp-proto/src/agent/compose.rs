@@ -1,6 +1,7 @@
 //! Writes an AgentToServer: which fields go in, and what the server is taken to know afterwards.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::{AgentSession, Output, Transport};
@@ -59,7 +60,12 @@ impl AgentSession {
 
     /// Whether a message has to go out although no poll and no heartbeat is due.
     pub(super) fn has_news(&self) -> bool {
-        self.wanted.full || self.components_due() || self.capabilities.changed || !self.due().is_empty()
+        self.wanted.full
+            || self.components_due()
+            || self.capabilities.changed
+            || !self.due().is_empty()
+            || self.csr_due()
+            || self.custom_due()
     }
 
     fn components_due(&self) -> bool {
@@ -77,9 +83,7 @@ impl AgentSession {
         if full_components {
             due.insert(Part::AvailableComponents);
         }
-        if self.wanted.config_status && self.allowed(Part::RemoteConfigStatus) {
-            due.insert(Part::RemoteConfigStatus);
-        }
+        due = due.union(self.wanted.repeat.iter().filter(|part| self.allowed(*part)).collect());
         put_bytes(&mut buffer, 1, self.identity.uid.as_bytes());
         put_number(&mut buffer, 2, self.sequence);
         self.put_part(&mut buffer, due, Part::Description);
@@ -93,7 +97,17 @@ impl AgentSession {
         if self.identity.request {
             put_number(&mut buffer, 10, AgentToServerFlags::RequestInstanceUid as u64);
         }
+        if farewell == Farewell::No
+            && let Some(request) = self.take_csr()
+        {
+            put_bytes(&mut buffer, 11, &request.encode_to_vec());
+        }
         self.put_part(&mut buffer, due, Part::CustomCapabilities);
+        if self.custom_due()
+            && let Some(message) = self.custom.queue.pop_front()
+        {
+            put_bytes(&mut buffer, 13, &message.encode_to_vec());
+        }
         match self.parts.components() {
             Some(all) if full_components => put_bytes(&mut buffer, 14, all),
             _ => self.put_part(&mut buffer, due, Part::AvailableComponents),

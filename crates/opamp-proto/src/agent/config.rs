@@ -90,7 +90,7 @@ impl AgentSession {
             _ => hash.clone(),
         };
         if self.config.identity.as_ref() == Some(&identity) {
-            self.wanted.config_status = true;
+            self.wanted.repeat.insert(crate::Part::RemoteConfigStatus);
             return;
         }
         self.config.identity = Some(identity);
@@ -129,7 +129,7 @@ impl AgentSession {
     }
 }
 
-fn cut(mut text: String) -> String {
+pub(super) fn cut(mut text: String) -> String {
     if text.len() > MAX_ERROR {
         text.truncate(text.floor_char_boundary(MAX_ERROR));
     }

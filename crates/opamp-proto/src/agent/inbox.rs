@@ -1,6 +1,5 @@
 //! Reads what the server sends. Each field that the agent understands and has the capability for is acted on;
-//! the rest is left out (CAP-6). Connection settings beyond the heartbeat interval, packages and custom
-//! messages have their place in `take_offers`.
+//! the rest is left out (CAP-6).
 
 use std::time::Duration;
 
@@ -81,8 +80,11 @@ impl AgentSession {
                 ServerErrorResponseType::BadRequest => format!("bad request: {text}"),
                 _ => format!("error without a known cause: {text}"),
             };
-            self.event(Event::MessageRefused { reason });
-            return Answer::Refused;
+            if kind == ServerErrorResponseType::BadRequest {
+                self.csr_refused(&text);
+            }
+            self.event(Event::MessageRefused { reason: reason.clone() });
+            return Answer::Refused(reason);
         }
         let retry_after = match &error.details {
             Some(server_error_response::Details::RetryInfo(info)) if info.retry_after_nanoseconds > 0 => {
@@ -112,17 +114,19 @@ impl AgentSession {
         }
         if message.flags & ServerToAgentFlags::ReportFullState as u64 != 0 {
             self.wanted.full = true;
+            self.connection.csr_sent = false;
             self.event(Event::FullStateRequested);
         }
         if message.flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {
             self.wanted.components = true;
         }
-        if let Some(opamp) = message.connection_settings.and_then(|offers| offers.opamp) {
-            // Ambiguity 27: the interval counts for every agent that has heartbeats.
-            if self.capabilities.value.has(Bit::ReportsHeartbeat) {
-                self.offered_heartbeat = Some(opamp.heartbeat_interval_seconds);
-            }
+        if let Some(offer) = message.connection_settings {
+            self.offered_settings(offer);
         }
+        if let Some(offer) = message.packages_available {
+            self.offered_packages(offer);
+        }
+        self.received_custom(message.custom_capabilities, message.custom_message);
         if let Some(offer) = message.remote_config {
             self.offered_config(offer);
         }
@@ -142,6 +146,8 @@ impl AgentSession {
                 self.persist();
                 if old != new {
                     self.identity.previous = Some(old);
+                    // CSR-22: a pending request names the old instance_uid.
+                    self.cancel_csr();
                     self.event(Event::InstanceUidChanged { old, new });
                 }
             }

@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use super::compose::Farewell;
+use super::connection_settings::Phase;
 use super::{AgentSession, Event, Failure, Output, Restarting, Transport};
 use crate::capabilities::AgentCapabilities;
 use crate::moment::Moment;
@@ -58,7 +59,7 @@ pub(super) enum Then {
 pub(super) enum Answer {
     Accepted,
     /// Not to be sent again.
-    Refused,
+    Refused(String),
     Unavailable {
         retry_after: Option<Duration>,
         text: String,
@@ -79,6 +80,10 @@ impl AgentSession {
         if self.link != Link::Off {
             return;
         }
+        if self.connection.phase == Phase::Preparing {
+            self.connection.start_deferred = true;
+            return;
+        }
         if self.unsaved {
             self.unsaved = false;
             self.persist();
@@ -88,6 +93,7 @@ impl AgentSession {
 
     /// One more try: a connection, or the request that has no answer yet, or a new one.
     fn attempt(&mut self, now: Moment) {
+        self.switch_settings();
         match self.transport {
             Transport::WebSocket => {
                 self.outputs.push_back(Output::Connect);
@@ -123,6 +129,12 @@ impl AgentSession {
     /// Sends what is new, if the way is free.
     pub(super) fn flush(&mut self, now: Moment) {
         let open = matches!(self.link, Link::Open { .. });
+        if open && self.stopping.is_none() && self.connection.phase == Phase::Leaving {
+            self.online = false;
+            let reason = "reconnecting with new connection settings".to_owned();
+            self.event(Event::Disconnected { reason, next: Restarting::In(Duration::ZERO) });
+            return self.leave(now, Then::Pause(Duration::ZERO));
+        }
         if open && self.stopping.is_none() && !self.writing && self.has_news() {
             self.report(now);
         }
@@ -163,7 +175,15 @@ impl AgentSession {
         if let Answer::Unavailable { retry_after, text } = answer {
             let pause = self.throttle(*retry_after);
             let reason = format!("the server is unavailable: {text}");
+            let pause = self.trial_failed(&Failure::Broken(reason.clone()), pause);
             return self.retreat(now, pause, reason);
+        }
+        if self.connection.is_trying() {
+            if let Answer::Refused(reason) = answer {
+                let pause = self.trial_failed(&Failure::Protocol(reason.clone()), Duration::ZERO);
+                return self.retreat(now, pause, reason.clone());
+            }
+            self.resolve_candidate(Ok(()));
         }
         self.unanswered = None;
         self.unconfirmed = PartSet::EMPTY;
@@ -175,6 +195,7 @@ impl AgentSession {
         }
         if !self.online {
             self.online = true;
+            self.connection.csr_sent = false;
             self.event(Event::Connected { server: self.server });
         }
         if self.stopping.is_some() {
@@ -197,6 +218,9 @@ impl AgentSession {
 
     /// CLOSE-2, CLOSE-3, DUP-2: `agent_disconnect`, with whatever is new, then the Close frame.
     fn leave(&mut self, now: Moment, then: Then) {
+        while self.transport == Transport::WebSocket && self.custom_due() {
+            self.report(now);
+        }
         let message = self.compose(now, Farewell::Yes);
         self.outputs.push_back(message.send());
         if self.transport == Transport::WebSocket {
@@ -213,6 +237,7 @@ impl AgentSession {
             Link::Awaiting { .. } if self.is_final(failure) => self.dropped(now, failure),
             Link::Connecting { .. } | Link::Awaiting { .. } | Link::Open { .. } => {
                 let pause = self.pause_after(now, failure);
+                let pause = self.trial_failed(failure, pause);
                 self.lost();
                 self.online = false;
                 if self.stopping.is_some() {
@@ -228,7 +253,7 @@ impl AgentSession {
     fn is_final(&self, failure: &Failure) -> bool {
         let final_status =
             matches!(failure, Failure::Status { code: 400 | 411 | 413 | 414 | 415 | 422 | 431, .. });
-        self.transport == Transport::Http && final_status
+        self.transport == Transport::Http && final_status && !self.connection.is_trying()
     }
 
     fn dropped(&mut self, now: Moment, failure: &Failure) {
@@ -339,6 +364,7 @@ impl AgentSession {
             }
             Transport::WebSocket => {
                 let pause = self.backoff.next();
+                let pause = self.trial_failed(&failure, pause);
                 self.retreat(now, pause, failure.to_string());
             }
         }

@@ -1,0 +1,85 @@
+//! The I/O side of connection settings: validates candidates and passes other connections to the application.
+//! When to try, commit or revert is decided in `opamp-proto`.
+
+pub(crate) mod certificate;
+pub(crate) mod routes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use opamp_proto::wire::{ConnectionSettingsOffers, OtherConnectionSettings};
+use tokio::sync::mpsc;
+
+use crate::hook::{self, HookFuture};
+use crate::runner::Request;
+use routes::{LocalSettings, Routes};
+
+/// Settings for the agent's other destinations, by name, with all partial offers merged.
+pub type OtherConnections = BTreeMap<String, OtherConnectionSettings>;
+
+pub(crate) type OtherConnectionsHook = Box<dyn Fn(OtherConnections) -> HookFuture + Send + Sync>;
+
+/// A validated candidate, with its private keys filled in.
+pub(crate) type Prepared = Result<(Box<ConnectionSettingsOffers>, Arc<Routes>), String>;
+
+const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) enum Job {
+    /// Validate a candidate. Its certificate may belong to one of these private keys.
+    Prepare(Box<ConnectionSettingsOffers>, Vec<Bytes>),
+    /// Bring the application back to the accepted settings, after a start or a revert.
+    Restore(OtherConnections),
+}
+
+/// Runs jobs in order, outside the session's task, so that a slow hook does not delay heartbeats.
+pub(crate) struct Worker {
+    pub(crate) local: Arc<LocalSettings>,
+    pub(crate) hook: Option<OtherConnectionsHook>,
+    pub(crate) applied: OtherConnections,
+}
+
+impl Worker {
+    pub(crate) async fn run(
+        mut self,
+        mut jobs: mpsc::UnboundedReceiver<Job>,
+        results: mpsc::Sender<Request>,
+    ) {
+        while let Some(job) = jobs.recv().await {
+            match job {
+                Job::Prepare(candidate, keys) => {
+                    let prepared = self.prepare(candidate, keys).await;
+                    let _ = results.send(Request::Prepared(prepared)).await;
+                }
+                Job::Restore(accepted) => {
+                    if let Err(reason) = self.apply(accepted).await {
+                        tracing::error!(reason, "cannot restore the accepted settings for other connections");
+                    }
+                }
+            }
+        }
+    }
+
+    /// The hook runs before the trial connection: once that succeeds the server may retire the old credentials, so
+    /// nothing after it may fail the offer.
+    async fn prepare(&mut self, mut candidate: Box<ConnectionSettingsOffers>, keys: Vec<Bytes>) -> Prepared {
+        let local = self.local.clone();
+        let (candidate, routes) = hook::blocking(move || {
+            certificate::complete(&mut candidate, keys, &local)?;
+            let routes = local.routes(&candidate)?;
+            Ok((candidate, Arc::new(routes)))
+        })
+        .await?;
+        self.apply(candidate.other_connections.clone())
+            .await
+            .map_err(|reason| format!("other_connections: {reason}"))?;
+        Ok((candidate, routes))
+    }
+
+    async fn apply(&mut self, connections: OtherConnections) -> Result<(), String> {
+        let Some(apply) = self.hook.as_ref().filter(|_| connections != self.applied) else { return Ok(()) };
+        self.applied.clone_from(&connections);
+        hook::call(HOOK_TIMEOUT, || apply(connections)).await
+    }
+}

@@ -1,0 +1,257 @@
+//! Starts the optional flows that the application enabled, and carries out the session's actions for them.
+
+use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
+
+use opamp_proto::agent::{Action, AgentSession, Command, ConnectionState};
+use opamp_proto::{Moment, wire};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::connections::routes::{LocalSettings, Routes};
+use crate::connections::{self, Job, OtherConnections, OtherConnectionsHook, Prepared, certificate};
+use crate::dial::Way;
+use crate::hook::blocking;
+use crate::runner::Request;
+use crate::storage::with_storage;
+use crate::{Event, Notification, Packages, Storage, packages};
+
+/// Outgoing custom messages that may wait, unless the application chooses another bound.
+const CUSTOM_QUEUE: usize = 64;
+
+/// The builder's options for the optional flows.
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) connection_settings: bool,
+    pub(crate) request_certificate: bool,
+    pub(crate) other_connections: Option<OtherConnectionsHook>,
+    pub(crate) packages: Option<Packages>,
+    pub(crate) custom_queue: Option<usize>,
+    #[cfg(feature = "own-telemetry")]
+    pub(crate) telemetry: Option<crate::OwnTelemetry>,
+}
+
+pub(crate) struct Flows {
+    options: Options,
+    local: Arc<LocalSettings>,
+    storage: Arc<Mutex<dyn Storage>>,
+    /// The outcome of the last write. A candidate that is not on disk must not be tried.
+    stored: Result<(), String>,
+    accepted: watch::Sender<Arc<Routes>>,
+    candidate: Option<Arc<Routes>>,
+    on_trial: bool,
+    jobs: mpsc::UnboundedSender<Job>,
+    package_offers: watch::Sender<wire::PackagesAvailable>,
+    workers: JoinSet<()>,
+    pub(crate) results: mpsc::Receiver<Request>,
+    renewal_check: Moment,
+}
+
+impl Flows {
+    pub(crate) async fn start(
+        mut options: Options,
+        session: &mut AgentSession,
+        local: LocalSettings,
+        storage: Arc<Mutex<dyn Storage>>,
+    ) -> Result<Self, String> {
+        if options.request_certificate && !local.durable {
+            return Err("requesting a certificate needs durable storage, such as FileStorage".to_owned());
+        }
+        session.enable_custom_messages(options.custom_queue.unwrap_or(CUSTOM_QUEUE));
+        if options.connection_settings {
+            let settings = wire::OpAmpConnectionSettings {
+                destination_endpoint: local.way.endpoint.as_str().to_owned(),
+                certificate: local
+                    .tls
+                    .key_pem()
+                    .map(|private_key| wire::TlsCertificate { private_key, ..Default::default() }),
+                ..Default::default()
+            };
+            let state = with_storage(&storage, |storage| storage.load_connection()).await?;
+            session.enable_connection_settings(settings, state.unwrap_or_default());
+        }
+        let (local, settings) = (Arc::new(local), session.connection_state().accepted.clone());
+        let ((jobs, queued), (sender, results)) = (mpsc::unbounded_channel(), mpsc::channel(16));
+        let _ = jobs.send(Job::Restore(settings.other_connections.clone()));
+        let base = local.clone();
+        let routes = blocking(move || base.routes(&settings)).await;
+        let accepted = watch::Sender::new(Arc::new(
+            routes.map_err(|reason| format!("stored connection settings: {reason}"))?,
+        ));
+        let (package_offers, mut workers) = (watch::Sender::default(), JoinSet::new());
+        if let Some(packages) = options.packages.take() {
+            let (offers, routes, sender) = (package_offers.subscribe(), accepted.subscribe(), sender.clone());
+            let worker =
+                blocking(move || packages::worker::Worker::open(packages, offers, routes, sender)).await?;
+            session.enable_packages();
+            session.handle(Moment::default(), worker.status());
+            workers.spawn(worker.run());
+        }
+        if options.connection_settings {
+            let worker = connections::Worker {
+                local: local.clone(),
+                hook: options.other_connections.take(),
+                applied: OtherConnections::new(),
+            };
+            workers.spawn(worker.run(queued, sender));
+        }
+        Ok(Self {
+            options,
+            local,
+            storage,
+            stored: Ok(()),
+            accepted,
+            candidate: None,
+            on_trial: false,
+            jobs,
+            package_offers,
+            workers,
+            results,
+            renewal_check: Moment::default(),
+        })
+    }
+
+    /// The route for the next OpAMP connection.
+    pub(crate) fn way(&self) -> Arc<Way> {
+        match self.candidate.as_ref().filter(|_| self.on_trial) {
+            Some(candidate) => candidate.opamp.clone(),
+            None => self.accepted.borrow().opamp_at(SystemTime::now()),
+        }
+    }
+
+    pub(crate) async fn perform(
+        &mut self,
+        action: Action,
+        session: &mut AgentSession,
+        now: Moment,
+    ) -> Option<Notification> {
+        match action {
+            Action::PersistConnection(state) => {
+                self.stored =
+                    with_storage(&self.storage, move |storage| storage.save_connection(&state)).await;
+                let reason = self.stored.clone().err()?;
+                tracing::error!(reason, "cannot store connection settings");
+                return Some(Notification::Event(Event::StorageFailed { reason }));
+            }
+            Action::PrepareSettings(candidate) => self.prepare(candidate, session, now),
+            Action::UseCandidateSettings => self.on_trial = true,
+            Action::SettingsResolved(status) => {
+                return Some(self.resolved(status, session.connection_state(), now));
+            }
+            Action::CertificateRefused(reason) => {
+                tracing::warn!(reason, "certificate request failed");
+                let state = session.connection_state();
+                let valid = state
+                    .certificate()
+                    .and_then(certificate::validity)
+                    .is_some_and(|(_, until)| until > SystemTime::now());
+                self.renewal_check = now
+                    + if valid {
+                        certificate::hold_off(state, SystemTime::now())
+                    } else {
+                        certificate::RETRY
+                    };
+                return Some(Notification::CertificateRefused { reason });
+            }
+            Action::SyncPackages(offer) => drop(self.package_offers.send_replace(offer)),
+            Action::ServerCustomCapabilities(names) => {
+                return Some(Notification::ServerCustomCapabilities(names));
+            }
+            Action::CustomMessage(message) => return Some(Notification::CustomMessage(message)),
+            _ => {}
+        }
+        None
+    }
+
+    fn prepare(
+        &self,
+        candidate: Box<wire::ConnectionSettingsOffers>,
+        session: &mut AgentSession,
+        now: Moment,
+    ) {
+        if let Err(reason) = &self.stored {
+            return session.command(
+                now,
+                Command::SettingsPrepared(Err(format!("cannot store the settings: {reason}"))),
+            );
+        }
+        let state = session.connection_state();
+        let current = state.certificate().map(|certificate| certificate.private_key.clone());
+        let _ = self
+            .jobs
+            .send(Job::Prepare(candidate, current.into_iter().chain([state.csr_key.clone()]).collect()));
+    }
+
+    pub(crate) fn prepared(&mut self, prepared: Prepared) -> Command {
+        Command::SettingsPrepared(prepared.and_then(|(settings, routes)| {
+            self.local.tls.check_downgrade(&self.way().endpoint, &routes.opamp.endpoint)?;
+            self.candidate = Some(routes);
+            Ok(settings)
+        }))
+    }
+
+    fn resolved(
+        &mut self,
+        status: wire::ConnectionSettingsStatus,
+        state: &ConnectionState,
+        now: Moment,
+    ) -> Notification {
+        let reconnected = std::mem::take(&mut self.on_trial);
+        if let Some(routes) = self.candidate.take()
+            && status.status() == wire::ConnectionSettingsStatuses::Applied
+        {
+            tracing::info!("connection settings applied");
+            self.accepted.send_replace(routes);
+            if reconnected {
+                self.renewal_check = now + certificate::hold_off(state, SystemTime::now());
+            }
+        } else {
+            tracing::warn!(reason = status.error_message, "connection settings rejected");
+            let _ = self.jobs.send(Job::Restore(state.accepted.other_connections.clone()));
+        }
+        Notification::ConnectionSettings(status)
+    }
+
+    /// When [`Self::renew`] has to run next.
+    pub(crate) fn renewal_check(&self, state: &ConnectionState) -> Option<Moment> {
+        let idle = state.csr.is_empty() && state.candidate.is_none();
+        (self.options.request_certificate && idle).then_some(self.renewal_check)
+    }
+
+    pub(crate) fn instance_uid_changed(&mut self) {
+        self.renewal_check = Moment::default();
+    }
+
+    /// Sends a CSR if one is due, or if `forced`. A pending request is never replaced.
+    pub(crate) fn renew(&mut self, session: &mut AgentSession, now: Moment, forced: bool) {
+        let (state, uid) = (session.connection_state(), session.instance_uid());
+        if self.renewal_check(state).is_none_or(|check| now < check && !forced) {
+            return;
+        }
+        let due_in = certificate::renewal_in(state, uid, SystemTime::now());
+        if !forced && !due_in.is_zero() {
+            self.renewal_check = now + due_in.min(certificate::RETRY);
+            return;
+        }
+        self.renewal_check = now + certificate::RETRY;
+        match certificate::request(uid) {
+            Ok(command) => session.command(now, command),
+            Err(error) => tracing::error!(%error, "cannot generate a CSR"),
+        }
+    }
+
+    #[cfg(feature = "own-telemetry")]
+    pub(crate) fn update_telemetry(&self, session: &AgentSession) {
+        if let Some(telemetry) = &self.options.telemetry {
+            telemetry.update(self.accepted.borrow().clone(), session);
+        }
+    }
+
+    pub(crate) async fn stop(&mut self) {
+        self.workers.shutdown().await;
+        #[cfg(feature = "own-telemetry")]
+        if let Some(telemetry) = &self.options.telemetry {
+            telemetry.stop().await;
+        }
+    }
+}
