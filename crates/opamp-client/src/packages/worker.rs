@@ -62,11 +62,12 @@ impl Worker {
         while self.offers.changed().await.is_ok() {
             let before = self.sync.statuses();
             self.take_offer();
-            if self.sync.statuses() == before {
+            let mut first = self.sync.next_step();
+if first.is_none() && self.sync.statuses() == before {
                 continue;
             }
             self.record(Store::begin_sync).await;
-            while let Some(step) = self.sync.next_step() {
+            while let Some(step) = first.take().or_else(|| self.sync.next_step()) {
                 self.step(&step.name, step.offer).await;
                 if self.offers.has_changed().unwrap_or(false) {
                     self.take_offer();
