@@ -124,7 +124,8 @@ impl Endpoint {
             (Transport::Http, true) => "https",
         };
         url.set_scheme(scheme).map_err(|()| "invalid redirect location".to_owned())?;
-        Self::parse_with_path(url.as_str(), default_path).map_err(|error| format!("invalid redirect location: {error}"))
+        Self::parse_with_path(url.as_str(), default_path)
+            .map_err(|error| format!("invalid redirect location: {error}"))
     }
 
     /// Whether credentials for `self` may be shown to `other`: the same host and port, or the same host's

@@ -5,6 +5,7 @@
 //	restart       send the restart command (WebSocket only)
 //	fullstate     ask each agent for its full state with the next answer
 //	newuid        give each agent a new instance uid with the next answer
+//	send JSON     send this ServerToAgent once, to the only agent: at once on a WebSocket, else with the next answer
 package main
 
 import (
@@ -12,12 +13,14 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -29,7 +32,9 @@ import (
 )
 
 const capabilities = uint64(pb.ServerCapabilities_ServerCapabilities_AcceptsStatus |
-	pb.ServerCapabilities_ServerCapabilities_OffersRemoteConfig | pb.ServerCapabilities_ServerCapabilities_AcceptsEffectiveConfig)
+	pb.ServerCapabilities_ServerCapabilities_OffersRemoteConfig | pb.ServerCapabilities_ServerCapabilities_AcceptsEffectiveConfig |
+	pb.ServerCapabilities_ServerCapabilities_OffersPackages | pb.ServerCapabilities_ServerCapabilities_AcceptsPackagesStatus |
+	pb.ServerCapabilities_ServerCapabilities_OffersConnectionSettings | pb.ServerCapabilities_ServerCapabilities_AcceptsConnectionSettingsRequest)
 
 // known is what the server remembers of one agent.
 type known struct {
@@ -40,10 +45,12 @@ type known struct {
 }
 
 type recorder struct {
-	mu     sync.Mutex
-	live   map[types.Connection][]byte // connection -> instance uid of its last message
-	agents map[string]*known
-	offer  *pb.AgentRemoteConfig
+	mu      sync.Mutex
+	live    map[types.Connection][]byte // connection -> instance uid of its last message
+	leaving map[types.Connection]bool
+	agents  map[string]*known
+	offer   *pb.AgentRemoteConfig
+	outbox  []*pb.ServerToAgent
 }
 
 func emit(line map[string]any) {
@@ -51,13 +58,25 @@ func emit(line map[string]any) {
 	fmt.Println(string(text))
 }
 
-func (r *recorder) onMessage(_ context.Context, c types.Connection, m *pb.AgentToServer) *pb.ServerToAgent {
+// describe lists the credentials and TLS parameters of a request.
+func describe(q *http.Request) map[string]string {
+	peer := map[string]string{"authorization": q.Header.Get("Authorization"), "method": q.Method, "certificate": ""}
+	if q.TLS != nil {
+		peer["tls"], peer["cipher"] = tls.VersionName(q.TLS.Version), tls.CipherSuiteName(q.TLS.CipherSuite)
+		if chain := q.TLS.PeerCertificates; len(chain) > 0 {
+			peer["certificate"] = chain[0].SerialNumber.String()
+		}
+	}
+	return peer
+}
+
+func (r *recorder) onMessage(peer map[string]string, c types.Connection, m *pb.AgentToServer) *pb.ServerToAgent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	uid := hex.EncodeToString(m.InstanceUid)
 	// Encoded by protojson, which knows the oneofs; its spacing varies on purpose, so nobody may compare texts.
 	message, _ := protojson.Marshal(m)
-	emit(map[string]any{"event": "message", "uid": uid, "message": json.RawMessage(message)})
+	emit(map[string]any{"event": "message", "uid": uid, "peer": peer, "message": json.RawMessage(message)})
 	r.live[c] = m.InstanceUid
 	a := r.agents[uid]
 	if a == nil {
@@ -67,6 +86,13 @@ func (r *recorder) onMessage(_ context.Context, c types.Connection, m *pb.AgentT
 	a.described = a.described || m.AgentDescription != nil
 	if m.RemoteConfigStatus != nil {
 		a.hash = string(m.RemoteConfigStatus.LastRemoteConfigHash)
+	}
+	if m.AgentDisconnect != nil {
+		r.leaving[c] = true
+	} else if len(r.outbox) > 0 {
+		next := r.outbox[0]
+		r.outbox, next.InstanceUid = r.outbox[1:], m.InstanceUid
+		return next
 	}
 	answer := &pb.ServerToAgent{InstanceUid: m.InstanceUid, Capabilities: capabilities, Flags: a.ask}
 	a.ask = 0
@@ -90,6 +116,7 @@ func (r *recorder) onClose(c types.Connection) {
 	defer r.mu.Unlock()
 	emit(map[string]any{"event": "closed", "uid": hex.EncodeToString(r.live[c])})
 	delete(r.live, c)
+	delete(r.leaving, c)
 }
 
 func (r *recorder) push(fill func(*pb.ServerToAgent)) {
@@ -115,6 +142,18 @@ func (r *recorder) command(line string) error {
 			ConfigMap: map[string]*pb.AgentConfigObject{"": {Body: body, ContentType: "text/yaml"}},
 		}}
 		r.push(func(m *pb.ServerToAgent) { m.RemoteConfig = r.offer })
+	case "send":
+		message := &pb.ServerToAgent{}
+		if err := protojson.Unmarshal([]byte(argument), message); err != nil {
+			return err
+		}
+		for c, uid := range r.live {
+			message.InstanceUid = uid
+			if len(r.outbox) == 0 && !r.leaving[c] && c.Send(context.Background(), message) == nil {
+				return nil
+			}
+		}
+		r.outbox = append(r.outbox, message)
 	case "restart":
 		r.push(func(m *pb.ServerToAgent) {
 			*m = pb.ServerToAgent{InstanceUid: m.InstanceUid, Command: &pb.ServerToAgentCommand{Type: pb.CommandType_CommandType_Restart}}
@@ -135,19 +174,26 @@ func (r *recorder) command(line string) error {
 
 func main() {
 	listen := flag.String("listen", "127.0.0.1:0", "address to listen on")
-	token := flag.String("token", "", "demand this bearer token")
+	token := flag.String("token", "", "demand one of these comma-separated bearer tokens")
 	gzip := flag.Bool("gzip", false, "accept compression")
 	cert := flag.String("cert", "", "PEM certificate; together with -key it turns TLS on")
 	key := flag.String("key", "", "PEM key")
+	clientCA := flag.String("client-ca", "", "PEM CA that a client certificate, if presented, must chain to")
 	flag.Parse()
-	r := &recorder{live: map[types.Connection][]byte{}, agents: map[string]*known{}}
-	each := types.ConnectionCallbacks{OnMessage: r.onMessage, OnConnectionClose: r.onClose}
+	r := &recorder{live: map[types.Connection][]byte{}, leaving: map[types.Connection]bool{}, agents: map[string]*known{}}
 	start := server.StartSettings{ListenEndpoint: *listen}
 	start.EnableCompression = *gzip
+	start.CustomCapabilities = []string{"com.example.echo/v2"}
 	start.Callbacks.OnConnecting = func(q *http.Request) types.ConnectionResponse {
-		if *token != "" && q.Header.Get("Authorization") != "Bearer "+*token {
+		given, bearer := strings.CutPrefix(q.Header.Get("Authorization"), "Bearer ")
+		if *token != "" && (!bearer || !slices.Contains(strings.Split(*token, ","), given)) {
 			emit(map[string]any{"event": "refused"})
 			return types.ConnectionResponse{HTTPStatusCode: http.StatusUnauthorized}
+		}
+		peer := describe(q)
+		each := types.ConnectionCallbacks{OnConnectionClose: r.onClose}
+		each.OnMessage = func(_ context.Context, c types.Connection, m *pb.AgentToServer) *pb.ServerToAgent {
+			return r.onMessage(peer, c, m)
 		}
 		return types.ConnectionResponse{Accept: true, ConnectionCallbacks: each}
 	}
@@ -158,6 +204,15 @@ func main() {
 			os.Exit(1)
 		}
 		start.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
+	}
+	if *clientCA != "" {
+		pem, err := os.ReadFile(*clientCA)
+		pool := x509.NewCertPool()
+		if err != nil || start.TLSConfig == nil || !pool.AppendCertsFromPEM(pem) {
+			fmt.Fprintln(os.Stderr, "goserver: -client-ca needs -cert and a readable PEM file")
+			os.Exit(1)
+		}
+		start.TLSConfig.ClientCAs, start.TLSConfig.ClientAuth = pool, tls.VerifyClientCertIfGiven
 	}
 	o := server.New(nil)
 	if err := o.Start(start); err != nil {

@@ -63,7 +63,7 @@ impl Worker {
             let before = self.sync.statuses();
             self.take_offer();
             let mut first = self.sync.next_step();
-if first.is_none() && self.sync.statuses() == before {
+            if first.is_none() && self.sync.statuses() == before {
                 continue;
             }
             self.record(Store::begin_sync).await;

@@ -8,10 +8,15 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod archives;
 mod connecting;
+mod connection_settings;
+mod downloads;
 mod example;
 mod http_requests;
 mod http_retries;
+mod package_hooks;
+mod package_support;
 mod proxy;
 mod redirects;
 mod remote_config;

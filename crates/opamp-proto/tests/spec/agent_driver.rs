@@ -152,6 +152,10 @@ impl Agent {
         self.input(Input::Received(payload))
     }
 
+    pub(crate) fn actions(&mut self) -> Vec<opamp_proto::agent::Action> {
+        std::iter::from_fn(|| self.session.poll_action()).collect()
+    }
+
     pub(crate) fn fail(&mut self, failure: Failure) -> Vec<Output> {
         self.input(Input::Failed(failure))
     }

@@ -4,9 +4,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod agent_connection;
+mod agent_connection_settings;
+mod agent_custom_messages;
 mod agent_driver;
 mod agent_heartbeats;
 mod agent_messages;
+mod agent_packages;
 mod agent_remote_config;
 mod agent_status_compression;
 mod agent_status_reports;

@@ -1,0 +1,143 @@
+//! The package sync: its steps, and the rules that every reported status keeps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use opamp_proto::Moment;
+use opamp_proto::agent::{Input, PackageSync, Status};
+use opamp_proto::wire::{PackageAvailable, PackageStatusEnum as State, PackageStatuses, PackagesAvailable};
+
+use crate::agent_driver::{Agent, broken, report};
+
+/// Versions by name. A package's hash equals its version.
+type Versions = BTreeMap<String, String>;
+
+fn offer(versions: &Versions) -> PackagesAvailable {
+    let package = |version: &String| PackageAvailable {
+        version: version.clone(),
+        hash: version.clone().into(),
+        file: Some(Default::default()),
+        r#type: 0,
+    };
+    PackagesAvailable {
+        packages: versions.iter().map(|(name, version)| (name.clone(), package(version))).collect(),
+        all_packages_hash: format!("{versions:?}").into(),
+    }
+}
+
+fn single(name: &str) -> PackagesAvailable {
+    offer(&[(name.to_owned(), "1".to_owned())].into())
+}
+
+fn check(statuses: &PackageStatuses, held: &Versions, offered: &Versions) {
+    assert_eq!(statuses.server_provided_all_packages_hash, offer(offered).all_packages_hash);
+    assert_eq!(statuses.error_message, "");
+    assert!(held.keys().chain(offered.keys()).all(|name| statuses.packages.contains_key(name)));
+    for (name, status) in &statuses.packages {
+        assert_eq!(&status.name, name);
+        assert_eq!(status.agent_has_version, held.get(name).cloned().unwrap_or_default());
+        assert_eq!(status.agent_has_hash, status.agent_has_version);
+        assert_eq!(status.server_offered_hash, status.server_offered_version);
+        assert_eq!(status.server_offered_version.is_empty(), name == "local");
+        assert_eq!(status.error_message == "broken", status.status() == State::InstallFailed);
+        assert_eq!(status.error_message.is_empty(), status.status() != State::InstallFailed);
+        assert_eq!(status.download_details.is_some(), status.status() == State::Downloading);
+        if let Some(version) = offered.get(name) {
+            assert_eq!(&status.server_offered_version, version);
+            assert!(status.status() != State::Installed || held[name] == *version);
+        }
+    }
+}
+
+#[test]
+fn pkgstat_2_statuses_are_consistent_under_any_order_of_offers_and_results() {
+    let (mut rng, mut sync) = (fastrand::Rng::with_seed(1), PackageSync::default());
+    let (mut held, mut offered) = (Versions::from([("local".to_owned(), "0".to_owned())]), Versions::new());
+    let (mut active, mut seen) = (None, BTreeSet::new());
+    sync.add_local("local".to_owned(), "0".to_owned(), "0".into());
+    sync.offer(Moment(0), offer(&offered));
+    for now in (0..5000).map(|second| Moment(second * 1000)) {
+        match rng.u8(..10) {
+            0 => {
+                offered = ["", "a", "b"].map(|name| (name.to_owned(), rng.u8(..3).to_string())).into();
+                offered.retain(|_, version| version != "0");
+                sync.offer(now, offer(&offered));
+            }
+            1 => sync.offer(now, offer(&offered)),
+            2 => sync.set_progress(rng.bool().then(Default::default)),
+            3..7 => {
+                if let Some(step) = sync.next_step() {
+                    assert!(step.name != "local" && held.get(&step.name) != offered.get(&step.name));
+                    assert_eq!(active.replace(step), None, "steps overlap");
+                } else if active.is_none() {
+                    let done = |name: &String, state| {
+                        name == "local"
+                            || state == State::InstallFailed
+                            || held.get(name) == offered.get(name)
+                    };
+                    assert!(
+                        sync.statuses().packages.iter().all(|(name, status)| done(name, status.status()))
+                    );
+                }
+            }
+            _ => match active.take().map(|step| (step.name, step.offer)) {
+                Some((_, Some(_))) if rng.bool() => sync.finish(now, Err("broken".to_owned())),
+                Some((name, package)) => {
+                    held.remove(&name);
+                    held.extend(package.map(|package| (name, package.version)));
+                    sync.finish(now, Ok(()));
+                }
+                None => {}
+            },
+        }
+        let statuses = sync.statuses();
+        check(&statuses, &held, &offered);
+        assert!(active.iter().all(|step| statuses.packages.contains_key(&step.name)));
+        seen.extend(statuses.packages.values().map(|status| status.status));
+    }
+    assert_eq!(seen.len(), 5, "every state occurred");
+}
+
+#[test]
+fn dl_2_an_equal_aggregate_hash_ends_the_sync_unless_a_failure_is_a_minute_old() {
+    let mut sync = PackageSync::default();
+    sync.offer(Moment(0), single("a"));
+    sync.next_step().unwrap();
+    sync.finish(Moment(0), Err("broken".to_owned()));
+    sync.offer(Moment(59_000), single("a"));
+    assert_eq!(sync.next_step(), None);
+    sync.offer(Moment(60_000), single("a"));
+    sync.next_step().unwrap();
+    sync.finish(Moment(60_000), Ok(()));
+    sync.offer(Moment(200_000), PackagesAvailable { packages: single("b").packages, ..single("a") });
+    assert_eq!(sync.next_step(), None);
+    sync.offer(Moment(200_000), single("b"));
+    assert_eq!(sync.next_step().unwrap().name, "b");
+}
+
+#[test]
+fn pkgstat_7_bad_names_fail_their_package_and_an_oversized_offer_fails_as_a_whole() {
+    let mut sync = PackageSync::default();
+    for name in ["..", "a/b", "/a", "_downloads", "a\0", &"a".repeat(129)] {
+        sync.offer(Moment(0), single(name));
+        assert_eq!(sync.next_step(), None);
+        assert!(sync.statuses().packages[name].error_message.contains("invalid package name"));
+    }
+    sync.add_installed("kept".to_owned(), "1".to_owned(), "1".into());
+    sync.offer(Moment(0), offer(&(0..257).map(|number| (number.to_string(), "1".to_owned())).collect()));
+    assert_eq!(sync.next_step(), None);
+    assert!(sync.statuses().error_message.contains("limit is 256"));
+    sync.offer(Moment(0), single("kept"));
+    assert_eq!(sync.statuses().error_message, "");
+}
+
+#[test]
+fn retx_8_only_the_latest_package_statuses_follow_an_outage() {
+    let (mut agent, mut sync) = (Agent::ws_online(), PackageSync::default());
+    agent.fail(broken());
+    for name in ["a", "b"] {
+        sync.offer(agent.now, single(name));
+        assert_eq!(agent.set(Status::PackageStatuses(sync.statuses())), []);
+    }
+    let sent = report(&agent.input(Input::Connected)).package_statuses.unwrap();
+    assert_eq!(sent.server_provided_all_packages_hash, single("b").all_packages_hash);
+}
