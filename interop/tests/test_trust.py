@@ -29,7 +29,7 @@ class Fleet:
         self.agents: dict[str, Child] = {}
         self.server.api("POST", "/api/v1/configs", {"name": "all", "files": [{"name": "a.yaml", "body": CONFIG}]})
         self.env = {"MUSTER_URL": self.server.ready["console"], "MUSTER_TOKEN": self.server.token,
-                    "MUSTER_FINGERPRINT": self.server.ready["ca_fingerprint"], "XDG_CONFIG_HOME": str(world.folder)}
+                    "MUSTER_FINGERPRINT": self.server.api("GET", "/api/v1/overview")["ca_fingerprint"], "XDG_CONFIG_HOME": str(world.folder)}
         self.cli("certificates", "policy", *policy)
 
     def cli(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
