@@ -2,12 +2,16 @@
 //! [`trust`]. Every error says whether the server answered, could not be reached or could not be trusted.
 
 mod access;
+mod agent_trust;
 mod assignments;
 mod availability;
+mod commands;
 mod configs;
+mod connections;
 mod hosting;
 mod labels;
 mod mask;
+mod packages;
 mod path;
 mod trust;
 

@@ -19,16 +19,18 @@ pub mod label;
 pub mod name;
 pub mod remote_config;
 pub mod replacement;
+pub mod restart;
 pub mod selector;
 pub mod service;
 pub mod state;
 pub mod time;
+pub mod trust;
 pub mod user;
 
 pub use agent::{AgentDetail, AgentFacts, AgentParts, AgentSummary};
 pub use api_token::{ApiToken, ApiTokenId, ApiTokenText};
 pub use assignment::{
-    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, Place, RevisionId,
+    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, Place, RevisionId, Slot,
 };
 pub use attribute::{Attribute, AttributeValue, Attributes};
 pub use credential::{Credential, CredentialId, EnrolmentToken, TokenHash};

@@ -4,9 +4,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod agent_connection;
+mod agent_connection_settings;
+mod agent_custom_messages;
 mod agent_driver;
 mod agent_heartbeats;
 mod agent_messages;
+mod agent_packages;
 mod agent_remote_config;
 mod agent_status_compression;
 mod agent_status_reports;
@@ -20,5 +23,6 @@ mod refusals;
 mod remote_config_offers;
 mod reports;
 mod schema_stability;
+mod server_offers;
 mod websocket_message_format;
 mod websocket_message_size_limits;
