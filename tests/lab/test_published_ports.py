@@ -72,6 +72,23 @@ def test_a_published_port_has_no_gap_while_agent_netd_and_engine_restart(world: 
     equal([text for text in poller.texts() if wire.CLIENT not in text], [], "answers without the client's address")
 
 
+def test_closed_connections_leave_conntrack_before_their_replica_stops(world: World) -> None:
+    ground = OneHost(world)
+    # The old replica ignores its stop signal, so Docker's own cleanup cannot run.
+    lingering = projects.page(extra="    stop_signal: SIGCONT").replace("stop_grace_period: 2s", "stop_grace_period: 5m")
+    ground.plane.deployed("page", lingering)
+    old = ground.one("page", "web")
+    [network] = old["NetworkSettings"]["Networks"].values()
+
+    def tracked() -> bool:
+        return f"dport={PORT} src={network['IPAddress']} " in ground.host.run("cat", "/proc/net/nf_conntrack")[1]
+
+    check(sees_client(ground) and tracked(), "the connection is tracked")
+    ground.plane.deploying("page", projects.page("v2"))
+    wait_for("the entry to be deleted", lambda: not tracked(), 60)
+    check(ground.host.engine.inspect(old["Id"])["State"]["Running"], "the old replica still runs")
+
+
 def test_a_published_port_skips_an_unhealthy_replica_without_the_control_plane(world: World) -> None:
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page(replicas=2))

@@ -151,6 +151,7 @@ impl Net {
         if self.give(config).await.is_err() {
             self.given = None;
         }
+        self.forget_former_backends(state).await;
     }
 
     /// Has netd serve the names and ports of a state, and tells what it cannot. Asks it only how it stands when it has

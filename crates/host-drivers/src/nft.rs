@@ -16,7 +16,7 @@ use std::io;
 use reconcile::firewall::{Ruleset, TABLE};
 use sha2::{Digest, Sha256};
 
-pub use conntrack::UdpRoutes;
+pub use conntrack::{UdpRoutes, delete_closed_connections};
 pub use docker::{Backend, DockerFirewall};
 pub use iptables::Iptables;
 pub use program::{NftError, Program};

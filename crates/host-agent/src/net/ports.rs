@@ -1,7 +1,7 @@
 //! What published ports need besides our table: ready backends, accept rules in iptables, and conntrack cleanup.
 //! Also notices when Docker's own rules have been flushed.
 
-use host_drivers::nft::{Backend, DockerFirewall, NftError, UdpRoutes};
+use host_drivers::nft::{Backend, DockerFirewall, NftError, UdpRoutes, delete_closed_connections};
 use host_proto::desired::{DesiredState, Protocol, Section};
 use host_proto::report::{HealthState, ItemResult};
 use reconcile::firewall::PublishedPort;
@@ -66,6 +66,19 @@ impl Net {
             self.warn(&format!(
                 "cannot clean up conntrack, so UDP clients may stay on a removed replica: {error}"
             ));
+        }
+    }
+
+    /// Before containers stop, deletes the closed connections of those that no port leads to any more.
+    pub(super) async fn forget_former_backends(&self, state: &DesiredState) {
+        let ports = self.facts.published(state);
+        let Some(mut former) = self.running.clone().filter(|_| !ports.is_empty()) else { return };
+        for backend in ports.iter().flat_map(|port| &port.backends) {
+            former.remove(backend.ip());
+        }
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || delete_closed_connections(&former)).await
+        {
+            self.warn(&format!("cannot clean up conntrack before stopping a replica: {error}"));
         }
     }
 

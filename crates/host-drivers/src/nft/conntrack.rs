@@ -1,4 +1,4 @@
-//! Deletes stale UDP conntrack entries. NAT rules see only the first packet of a flow, so a client that keeps sending
+//! Deletes stale conntrack entries. NAT rules see only the first packet of a flow, so a UDP client that keeps sending
 //! from one port would stay pinned to a replica that is gone.
 
 use std::collections::{BTreeSet, HashMap};
@@ -24,6 +24,11 @@ const PROTO_NUM: u16 = 1;
 const SOURCE: (u16, u16) = (1, 2);
 const DESTINATION: (u16, u16) = (2, 3);
 const UDP: u8 = 17;
+const TCP: u8 = 6;
+const NESTED: u16 = 0x8000;
+/// The path to an entry's TCP state, and the states TIME_WAIT and CLOSE.
+const TCP_STATE: [u16; 3] = [4, 1, 1];
+const CLOSED: [&[u8]; 2] = [&[7], &[8]];
 
 /// Where UDP flows are supposed to go.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,12 +74,33 @@ impl UdpRoutes {
             was_ours && !published.is_some_and(|backends| backends.contains(&replier))
         };
         let deletions = netlink::open()?;
-        dump(|entry| match udp_flow(entry).is_some_and(is_stale) {
+        dump(|entry| match flow(entry, UDP).is_some_and(is_stale) {
             // The entry's own attributes identify it. One that has expired meanwhile needs no handling.
             true => netlink::send(&deletions, CT_DELETE, 0, entry),
             false => Ok(()),
         })
     }
+}
+
+/// Deletes the entries of closed TCP connections that were translated to these former backends. Blocks.
+///
+/// When a container stops, Docker lists its entries and then deletes each by the client's tuple. A client that reuses a
+/// source port in between loses its new connection to another replica. The reply tuple names the backend, so deleting
+/// by it beforehand cannot hit a newer connection, and leaves Docker nothing to list.
+///
+/// # Errors
+/// When the table cannot be read.
+pub fn delete_closed_connections(backends: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
+    let deletions = netlink::open()?;
+    let is_former = |it: Flow| it.replier != it.destination && backends.contains(it.replier.ip());
+    dump(|entry| {
+        let is_stale = flow(entry, TCP).is_some_and(is_former)
+            && attribute(entry, &TCP_STATE).is_some_and(|state| CLOSED.contains(&state));
+        let Some(tuple) = attribute(entry, &[TUPLE_REPLY]).filter(|_| is_stale) else { return Ok(()) };
+        let length = u16::try_from(tuple.len() + 4).map_err(io::Error::other)?;
+        let header = [length.to_ne_bytes(), (TUPLE_REPLY | NESTED).to_ne_bytes()];
+        netlink::send(&deletions, CT_DELETE, 0, &[header.as_flattened(), tuple].concat())
+    })
 }
 
 /// Calls `visit` with the attributes of every IPv4 entry.
@@ -100,8 +126,8 @@ fn dump(mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
     }
 }
 
-fn udp_flow(entry: &[u8]) -> Option<Flow> {
-    attribute(entry, &[TUPLE_ORIG, TUPLE_PROTO, PROTO_NUM]).filter(|protocol| *protocol == [UDP])?;
+fn flow(entry: &[u8], protocol: u8) -> Option<Flow> {
+    attribute(entry, &[TUPLE_ORIG, TUPLE_PROTO, PROTO_NUM]).filter(|it| *it == [protocol])?;
     let end = |tuple, (ip, port)| {
         let ip: [u8; 4] = *attribute(entry, &[tuple, TUPLE_IP, ip])?.first_chunk()?;
         let port = *attribute(entry, &[tuple, TUPLE_PROTO, port])?.first_chunk()?;
