@@ -7,6 +7,7 @@ mod configs;
 mod hosting;
 mod labels;
 mod mask;
+mod mesh;
 mod path;
 mod trust;
 

@@ -12,6 +12,7 @@ pub mod configs;
 pub mod history;
 pub mod hosts;
 pub mod labels;
+pub mod mesh;
 pub mod overview;
 pub mod problem;
 pub mod services;

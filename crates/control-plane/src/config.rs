@@ -195,10 +195,7 @@ impl RawConfig {
             rollout_patience: duration("--rollout-patience", &self.rollout_patience)?,
             public_metrics: self.public_metrics,
             version: self.version,
-            ranges: Ranges {
-                networks: range("--network-range", &self.network_range, DEFAULT_NETWORK_RANGE, 16)?,
-                mesh: range("--mesh-range", &self.mesh_range, DEFAULT_MESH_RANGE, 24)?,
-            },
+            ranges: ranges(&self.network_range, &self.mesh_range)?,
             write_behind: Duration::from_secs(1),
         })
     }
@@ -213,6 +210,19 @@ fn range(flag: &'static str, text: &str, usual: &str, most: u8) -> Result<Subnet
         return wrong(flag, format!("{text} is too small, it must be a /{most} or larger"));
     }
     Ok(subnet)
+}
+
+/// A mesh range inside a larger network range is accepted, because allocation skips it.
+fn ranges(networks: &str, mesh: &str) -> Result<Ranges, ConfigError> {
+    let networks = range("--network-range", networks, DEFAULT_NETWORK_RANGE, 16)?;
+    let mesh = range("--mesh-range", mesh, DEFAULT_MESH_RANGE, 24)?;
+    if mesh.overlaps(networks) && mesh.prefix <= networks.prefix {
+        return wrong(
+            "--mesh-range",
+            format!("{mesh} covers --network-range {networks}; choose separate ranges"),
+        );
+    }
+    Ok(Ranges { networks, mesh })
 }
 
 impl Config {

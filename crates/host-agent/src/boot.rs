@@ -77,9 +77,13 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
         None => netd::Config::empty(range),
     };
     let socket = options.netd_socket();
-    netd::serve(netd::Options::new(socket, config), shutdown)
-        .await
-        .map_err(|error| RunError::Setting(crate::link::chain(&error)))
+    let (identity, joined) = Identity::read_joined(&options.identity)?;
+    netd::serve(
+        netd::Options { mesh: identity.mesh(&joined), ..netd::Options::new(socket, config) },
+        shutdown,
+    )
+    .await
+    .map_err(|error| RunError::Setting(crate::link::chain(&error)))
 }
 
 fn remembered(options: &Options) -> Result<Option<DesiredState>, IdentityError> {

@@ -183,6 +183,12 @@ impl Identity {
         BASE64_STANDARD.encode(public.as_bytes())
     }
 
+    /// The key and address for netd's WireGuard interface.
+    pub(crate) fn mesh(&self, joined: &Joined) -> Option<host_drivers::mesh::Identity> {
+        let std::net::IpAddr::V4(address) = joined.mesh.ip else { return None };
+        Some(host_drivers::mesh::Identity { private_key: self.wg_private_key.clone(), address })
+    }
+
     /// What the state's copy on disk is encrypted with.
     pub fn cache_key(&self) -> [u8; 32] {
         key_of(&self.cache_key)

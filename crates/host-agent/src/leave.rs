@@ -138,6 +138,9 @@ fn lists() -> Look {
 /// Names, ports and rules.
 async fn close_net(options: &Options) {
     stop_netd(options).await;
+    if let Err(error) = host_drivers::mesh::remove().await {
+        tracing::warn!("cannot remove the mesh interface and its routes: {error}");
+    }
     if let Err(error) = Iptables::remove().await {
         tracing::warn!("cannot remove the iptables rules with the comment `muster`: {}", chain(&error));
     }

@@ -1,5 +1,6 @@
 //! The host's side of the network: the firewall's table, and netd, which serves names and ports in a process of its own.
 
+pub(crate) mod mesh;
 mod ports;
 
 use std::collections::BTreeSet;
@@ -14,6 +15,8 @@ use host_drivers::nft::{Drift, Ensured, Iptables, Nft, Program, UdpRoutes};
 use host_proto::desired::{DesiredState, Section};
 use host_proto::message::{HostLogLevel, HostLogSource, NetSelftest};
 use host_proto::report::{ItemResult, ItemState};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use reconcile::firewall::{self, PortFacts, Subnet};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -46,6 +49,8 @@ pub(crate) struct Net {
     command: Option<Vec<String>>,
     /// What netd was given, and the process that has it.
     given: Option<(netd::Config, u32)>,
+    /// Whether an outdated netd was told to exit.
+    replaced_netd: bool,
     log: HostLog,
     pub(crate) selftest: NetSelftest,
     /// Why netd did not take what it is to serve the last time.
@@ -66,6 +71,7 @@ impl Net {
             range,
             command: options.netd_command.clone(),
             given: None,
+            replaced_netd: false,
             log,
             selftest: NetSelftest { docker_firewall_ok: true, ..NetSelftest::default() },
             down: None,
@@ -151,7 +157,6 @@ impl Net {
         if self.give(config).await.is_err() {
             self.given = None;
         }
-        self.forget_former_backends(state).await;
     }
 
     /// Has netd serve the names and ports of a state, and tells what it cannot. Asks it only how it stands when it has
@@ -184,6 +189,14 @@ impl Net {
             Err(netd::ClientError::NotRunning { .. }) if self.command.is_some() => self.start().await?,
             Err(error) => return Err(chain(&error)),
         };
+        // A netd from before the mesh ignores what it does not know. Its unit, or the next pass, starts this binary.
+        if status.mesh.is_none()
+            && !std::mem::replace(&mut self.replaced_netd, true)
+            && let Ok(pid @ 2..) = i32::try_from(status.pid)
+            && kill(Pid::from_raw(pid), Signal::SIGTERM).is_ok()
+        {
+            return Err("netd is restarting after an upgrade".to_owned());
+        }
         if self.given.as_ref().is_some_and(|(given, pid)| *given == config && *pid == status.pid) {
             return Ok(status.items);
         }

@@ -136,6 +136,7 @@ impl Start {
         });
         let parts = logs::Parts { engine, seen: seen.clone(), online: online.clone(), link: handle.clone() };
         let telemetry = Telemetry {
+            mesh: crate::net::mesh::watch(host_drivers::netd::Client::new(options.netd_socket())),
             options: options.clone(),
             log: self.log.clone(),
             seen: seen.clone(),

@@ -27,6 +27,7 @@ const LINES_EVERY: Duration = Duration::from_secs(30);
 pub(crate) struct Telemetry {
     pub(crate) options: Arc<Options>,
     pub(crate) log: HostLog,
+    pub(crate) mesh: watch::Receiver<Option<host_proto::mesh::MeshStatus>>,
     pub(crate) seen: watch::Receiver<Snapshot>,
     pub(crate) online: watch::Receiver<Option<Intervals>>,
     pub(crate) link: LinkHandle,
@@ -61,6 +62,7 @@ impl Telemetry {
                         measure_at = Instant::now();
                     }
                 }
+                Ok(()) = self.mesh.changed() => measure_at = Instant::now(),
                 () = self.log.urgent() => lines_at = lines_at.min(Instant::now() + GATHER),
                 () = sleep_until(lines_at) => {
                     lines_at = Instant::now() + LINES_EVERY;
@@ -84,7 +86,8 @@ impl Telemetry {
         seen.docker = engine_facts(&options, seen.docker);
         let engine = seen.docker.clone();
         let measuring = tokio::task::spawn_blocking(move || measure(&options, &seen, measured, connects));
-        if let Ok(metrics) = measuring.await {
+        if let Ok(mut metrics) = measuring.await {
+            metrics.mesh.clone_from(&self.mesh.borrow());
             self.link.send(ToServer::Metrics(Box::new(metrics)));
         }
         engine
@@ -100,6 +103,7 @@ fn measure(options: &Options, seen: &Snapshot, seq: u64, connects: u64) -> Metri
         seq,
         at: wall(),
         host: metrics::host(&places),
+        mesh: None,
         engine: EngineMetrics {
             containers: seen.containers,
             up: seen.docker.is_some(),

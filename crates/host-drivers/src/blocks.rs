@@ -57,7 +57,8 @@ fn routed(table: &str) -> Vec<TakenBlock> {
     let of_line = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let (name, base, mask) = (words.first()?, number(words.get(1)?)?, number(words.get(7)?)?);
-        taken(Taker::Route, (base, mask), name)
+        let is_mesh = words.get(6)?.parse() == Ok(crate::mesh::BLACKHOLE);
+        taken(Taker::Route, (base, mask), name).filter(|_| !is_mesh)
     };
     table.lines().skip(1).filter_map(of_line).collect()
 }

@@ -7,8 +7,9 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
-use host_proto::message::{Disk, DockerFacts, Facts};
-use nix::ifaddrs::getifaddrs;
+use host_proto::mesh::{MAX_MTU, MIN_MTU, OVERHEAD};
+use host_proto::message::{Disk, DockerFacts, Facts, WireGuardFacts};
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::statvfs::statvfs;
 use nix::sys::utsname::{UtsName, uname};
@@ -36,10 +37,23 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         memory_bytes: crate::metrics::memory_total(),
         disk: disks(&places),
         docker,
-        wg: None,
+        wg: Some(wireguard()),
         public_ips: public,
         private_ips: private,
         virtualization: virtualization(),
+    }
+}
+
+/// Any interface with an address may lead to a peer, so the smallest MTU counts.
+fn wireguard() -> WireGuardFacts {
+    let outer = addresses();
+    let interfaces =
+        getifaddrs().into_iter().flatten().filter(|it| ip_of(it).is_some_and(|ip| outer.contains(&ip)));
+    let mtus = interfaces
+        .filter_map(|it| line(&format!("/sys/class/net/{}/mtu", it.interface_name)).parse::<u16>().ok());
+    WireGuardFacts {
+        mode: if Path::new("/sys/module/wireguard").exists() { "kernel" } else { "userspace" }.to_owned(),
+        mtu: mtus.min().map(|mtu| mtu.saturating_sub(OVERHEAD).clamp(MIN_MTU, MAX_MTU)),
     }
 }
 
@@ -108,13 +122,15 @@ fn addresses() -> BTreeSet<IpAddr> {
     found
         .filter(|one| one.flags.contains(up) && !one.flags.contains(InterfaceFlags::IFF_LOOPBACK))
         .filter(|one| !INNER.iter().any(|prefix| one.interface_name.starts_with(prefix)))
-        .filter_map(|one| {
-            let address = one.address?;
-            let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|at| IpAddr::V6(at.ip())))
-        })
+        .filter_map(|one| ip_of(&one))
         .filter(|ip| !is_link_local(ip))
         .collect()
+}
+
+fn ip_of(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let address = interface.address?;
+    let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
+    v4.or_else(|| address.as_sockaddr_in6().map(|at| IpAddr::V6(at.ip())))
 }
 
 fn is_link_local(ip: &IpAddr) -> bool {

@@ -9,6 +9,7 @@ pub mod files;
 pub mod forward;
 pub mod hands;
 pub mod health;
+pub mod mesh;
 pub mod metrics;
 pub mod netd;
 pub mod nft;

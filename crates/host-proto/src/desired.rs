@@ -66,6 +66,9 @@ pub struct DesiredState {
     /// The other hosts of the mesh.
     #[serde(default)]
     pub peers: Vec<Peer>,
+    /// How networks extend to the peers; absent without peers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<crate::mesh::Mesh>,
     /// What names the containers can ask for.
     #[serde(default)]
     pub dns: Dns,
@@ -107,6 +110,7 @@ impl DesiredState {
             networks: Vec::new(),
             firewall: Vec::new(),
             peers: Vec::new(),
+            mesh: None,
             dns: Dns::default(),
             volumes: Vec::new(),
             files: Vec::new(),

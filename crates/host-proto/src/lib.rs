@@ -15,6 +15,7 @@ pub mod id;
 pub mod join;
 pub mod limits;
 mod liveness;
+pub mod mesh;
 pub mod message;
 pub mod moment;
 pub mod report;

@@ -4,6 +4,7 @@
 mod context;
 mod hosts;
 mod live;
+mod mesh;
 pub mod metrics;
 mod services;
 
@@ -23,7 +24,10 @@ use services::{Services, controller};
 
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().merge(hosts::routes::router()).merge(services::routes::router())
+    OpenApiRouter::new()
+        .merge(hosts::routes::router())
+        .merge(services::routes::router())
+        .merge(mesh::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.

@@ -12,6 +12,7 @@ pub(crate) mod logs;
 mod reports;
 pub(crate) mod routes;
 pub(crate) mod state;
+mod topology;
 pub(crate) mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,7 @@ pub(crate) struct Services {
     pub(crate) live: Arc<LiveHosts>,
     pub(crate) networks: Subnet,
     pub(crate) mesh: Subnet,
+    pub(crate) topology: topology::TopologyCache,
     /// The history that generations count in, of each host that has none of its own (R31).
     epoch: String,
     /// What services wait for, as of the last look.
@@ -115,6 +117,7 @@ impl Services {
             live,
             networks: ranges.networks,
             mesh: ranges.mesh,
+            topology: topology::TopologyCache::default(),
             epoch,
             waits: Mutex::default(),
             unplaced: Mutex::default(),
@@ -122,6 +125,7 @@ impl Services {
             dirty,
             queue: Mutex::new(Some(queue)),
         });
+        services.refresh_topology(None).await?;
         for project in services.store.project_ids().await? {
             services.look_at(project);
         }

@@ -4,12 +4,14 @@
 
 mod deployment;
 mod host;
+mod mesh;
 mod project;
 mod replica;
 mod world;
 
 pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
+pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use project::{
     BadSubnet, FileKind, FileVersion, NetworkPlace, Project, RegistryCredential, Release, Service, Subnet,
     VolumePlace,

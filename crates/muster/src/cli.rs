@@ -19,6 +19,7 @@ mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod mesh;
 mod services;
 
 pub(crate) use agents::*;
@@ -109,6 +110,8 @@ pub(crate) enum Command {
     Tokens(TokensArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
+    /// Inspect and configure the encrypted network between hosts
+    Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
     /// Show the plan for a Compose project

@@ -16,9 +16,9 @@ pub(crate) enum LogFormat {
 /// Begins to log. A second call does nothing.
 pub(crate) fn start(format: LogFormat, debug: bool) {
     let default = if debug {
-        "info,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
+        "info,gotatun=warn,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
     } else {
-        "info"
+        "info,gotatun=warn"
     };
     let given = std::env::var(EnvFilter::DEFAULT_ENV).ok();
     let given = given.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());

@@ -48,6 +48,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Views(args) => command::views(args, global),
         Command::Tokens(args) => command::tokens(args, global),
         Command::Hosts(args) => command::hosting::hosts(args, global),
+        Command::Mesh(args) => command::hosting::mesh(args, global),
         Command::Deploy(args) => command::hosting::deploy(args, global),
         Command::Diff(args) => command::hosting::diff(args, global),
         Command::Deployments(args) => command::hosting::deployments(args, global),

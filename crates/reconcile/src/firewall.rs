@@ -6,6 +6,7 @@
 
 mod block;
 mod explicit;
+mod mesh;
 mod ports;
 mod ruleset;
 
@@ -62,7 +63,7 @@ pub fn compile_with_ports(state: &DesiredState, range: Subnet, ports: &[Publishe
             Err(reason) => refused.push(Refused { id: network.id.to_string(), reason }),
         }
     }
-    let mut chains = Chains::default();
+    let mut chains = Chains { mesh: mesh::chains(state, &zones), ..Chains::default() };
     for rule in &state.firewall {
         if let Err(reason) = explicit::add(rule, &zones, &mut chains) {
             refused.push(refusal(&rule.id, reason));

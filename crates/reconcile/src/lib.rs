@@ -16,6 +16,7 @@ pub mod firewall;
 pub mod images;
 pub mod item;
 pub mod memory;
+pub mod mesh_link;
 mod networks;
 pub mod plan;
 pub mod probe;

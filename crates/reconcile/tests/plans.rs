@@ -1,5 +1,6 @@
 //! Plans in words: one case for each rule, compared as a whole.
 
+mod mesh;
 mod world;
 
 use std::time::Duration;

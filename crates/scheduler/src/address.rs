@@ -33,6 +33,19 @@ pub fn free_ip(subnet: Subnet, used: &BTreeSet<Ipv4Addr>, after: Option<Ipv4Addr
     next_ip(first, ours, used, after).or_else(|| next_ip(first, count, used, after))
 }
 
+/// [`free_ip`], preferring an address whose last byte is unique in the subnet, because a mesh alias keeps only that.
+pub fn free_aliasable_ip(
+    subnet: Subnet,
+    used: &BTreeSet<Ipv4Addr>,
+    after: Option<Ipv4Addr>,
+) -> Option<Ipv4Addr> {
+    let taken: BTreeSet<u8> =
+        used.iter().filter(|it| subnet.contains(**it)).map(|it| it.octets()[3]).collect();
+    let first = free_ip(subnet, used, after);
+    let mut candidates = std::iter::successors(first, |it| free_ip(subnet, used, Some(*it))).take(512);
+    candidates.find(|it| !taken.contains(&it.octets()[3])).or(first)
+}
+
 /// The next free one of so many addresses.
 fn next_ip(first: u64, count: u64, used: &BTreeSet<Ipv4Addr>, after: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
     let start = after

@@ -34,6 +34,21 @@ pub struct Blocks {
     pub refused: Vec<Subnet>,
     /// Networks of other projects on it, by the name under which they can be joined.
     pub shared: BTreeMap<String, Subnet>,
+    /// Those of all hosts.
+    pub fleet: Arc<FleetSubnets>,
+}
+
+/// The subnets in use on any host.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct FleetSubnets {
+    /// Those of networks, and their aliases.
+    pub allocated: Vec<Subnet>,
+    /// Those that mesh hosts use for something else. They are avoided while there is any other.
+    pub foreign: Vec<Subnet>,
+    /// Those that are routed through the mesh, which a fixed subnet must not hide.
+    pub routed: Vec<Subnet>,
+    /// Where hosts' mesh addresses come from.
+    pub mesh_range: Option<Subnet>,
 }
 
 /// A block that is taken, and by what.
@@ -85,21 +100,30 @@ impl Blocks {
             taken: Arc::default(),
             refused: Vec::new(),
             shared: BTreeMap::new(),
+            fleet: Arc::default(),
         }
     }
 
     /// The block for another network; `None`: there is none left.
     pub fn next(&self) -> Option<Subnet> {
-        let all = self.used(|_| true);
-        let last =
-            self.ours.iter().chain(&self.refused).copied().filter(|it| self.range.contains(it.base)).max();
+        let mut all = self.used(|_| true);
+        all.extend(&self.fleet.foreign);
+        let last = self
+            .ours
+            .iter()
+            .chain(&self.refused)
+            .chain(&self.fleet.allocated)
+            .copied()
+            .filter(|it| self.range.contains(it.base))
+            .max();
         free_subnet(self.range, &all, last)
             .or_else(|| free_subnet(self.range, &self.used(Taken::is_hard), last))
     }
 
     fn used(&self, which: impl Fn(&Taken) -> bool) -> Vec<Subnet> {
         let taken = self.taken.iter().filter(|it| which(it)).map(|it| it.subnet);
-        self.ours.iter().chain(&self.near).chain(&self.refused).copied().chain(taken).collect()
+        let fleet = self.fleet.allocated.iter().chain(&self.fleet.mesh_range);
+        self.ours.iter().chain(&self.near).chain(&self.refused).chain(fleet).copied().chain(taken).collect()
     }
 
     /// What a block overlaps with, what holds it hardest first.
@@ -115,7 +139,14 @@ impl Blocks {
             self.in_the_way(subnet).filter(|it| it.by != Taker::Route || it.subnet.prefix >= subnet.prefix);
         let ours =
             || self.ours.iter().find(|it| it.overlaps(subnet)).map(|it| format!("{it} of another network"));
-        taken.map(ToString::to_string).or_else(ours)
+        let routed = || {
+            self.fleet
+                .routed
+                .iter()
+                .find(|it| it.overlaps(subnet))
+                .map(|it| format!("{it}, which the mesh routes"))
+        };
+        taken.map(ToString::to_string).or_else(ours).or_else(routed)
     }
 
     /// Why there is none left, after `has no block of addresses left`.

@@ -1,7 +1,7 @@
 //! What a host is told: the desired state as it follows from what is stored. Networks and volumes that something uses,
 //! files, replicas in every phase but the last, the ports and names that lead to those which work.
 
-mod names;
+pub(crate) mod names;
 mod replicas;
 mod routes;
 mod shared_networks;

@@ -13,6 +13,7 @@ pub mod global;
 pub mod hash;
 pub mod judge;
 pub mod left;
+pub mod mesh;
 pub mod place;
 mod requirements;
 pub mod size;

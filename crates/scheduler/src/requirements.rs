@@ -77,6 +77,19 @@ fn network_conflict(
         (existing, _) => existing,
     };
     let ip = spec.container.networks.iter().find(|it| it.network == network.name)?.ipv4_address?;
+    // A mesh alias keeps only the last byte of an address.
+    let others = world
+        .services
+        .iter()
+        .filter_map(|it| world.wanted(it).release)
+        .flat_map(|it| &it.spec.container.networks);
+    let mut others = others.filter(|it| it.network == network.name).filter_map(|it| it.ipv4_address);
+    if own.is_none()
+        && !view.blocks.fleet.routed.is_empty()
+        && let Some(other) = others.find(|it| *it != ip && it.octets()[3] == ip.octets()[3])
+    {
+        return Some(format!("other hosts cannot tell {ip} from {other}; give them different last bytes"));
+    }
     let fits = subnet.is_some_and(|it| it.contains(ip));
     (!fits).then(|| {
         format!("{ip} is outside its subnet; set one under ipam: in the project that creates the network")

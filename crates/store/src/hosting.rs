@@ -13,5 +13,6 @@ pub mod join;
 mod json;
 pub mod links;
 pub mod loads;
+pub mod mesh;
 pub mod projects;
 pub mod steps;

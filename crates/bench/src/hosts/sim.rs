@@ -190,6 +190,7 @@ impl SimHost {
         };
         Metrics {
             seq: n,
+            mesh: None,
             at: machine::NOW.to_owned(),
             host: HostMetrics {
                 cpu_busy_us: 7_654_321 * n,

@@ -105,6 +105,8 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("GET", "/hosts/{host}", Viewer, none.clone()),
         ("PATCH", "/hosts/{host}", Operator, json!({ "mode": "cordoned" })),
         ("DELETE", "/hosts/{host}", Operator, none.clone()),
+        ("GET", "/mesh", Viewer, none.clone()),
+        ("PUT", "/mesh/hosts/{host}", Operator, json!({ "mtu": 1400 })),
         ("GET", "/hosts/{host}/log", Viewer, none.clone()),
         ("GET", "/join-tokens", Viewer, none.clone()),
         ("POST", "/join-tokens", Operator, json!({})),

@@ -35,7 +35,8 @@ impl Net {
 
     /// Puts the accept rules in place. A failure is an item for the host's status.
     pub(super) async fn open_iptables(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
-        state.filter(|state| !state.networks.is_empty())?;
+        let state = state.filter(|state| !state.networks.is_empty() || state.mesh.is_some())?;
+        self.iptables.set_mesh(state.mesh.is_some());
         // Docker may edit a chain between our listing and our batch, so one failure is retried.
         self.iptables.ensure().await.err()?;
         let cause = match self.iptables.ensure().await.err()? {
@@ -70,7 +71,7 @@ impl Net {
     }
 
     /// Before containers stop, deletes the closed connections of those that no port leads to any more.
-    pub(super) async fn forget_former_backends(&self, state: &DesiredState) {
+    pub(crate) async fn forget_former_backends(&self, state: &DesiredState) {
         let ports = self.facts.published(state);
         let Some(mut former) = self.running.clone().filter(|_| !ports.is_empty()) else { return };
         for backend in ports.iter().flat_map(|port| &port.backends) {

@@ -200,9 +200,14 @@ impl Worker {
     /// A host that was away may be told that a replica goes without ever having been told that another took its place.
     async fn lead_away(&mut self) {
         let stops = self.run.as_ref().is_some_and(|running| running.plan.stops_any());
-        if let (true, Some(wanted)) = (stops, &self.wanted) {
-            let state = wanted.state.clone();
+        let Some(state) = self.wanted.as_ref().map(|wanted| wanted.state.clone()) else { return };
+        // A replica may need a service on another host as soon as it starts.
+        let needs_mesh = state.mesh.is_some() && self.run.as_ref().is_some_and(|running| running.changed);
+        if stops || needs_mesh {
             self.parts.net.lead_away(&state).await;
+        }
+        if stops {
+            self.parts.net.forget_former_backends(&state).await;
         }
     }
 

@@ -21,6 +21,9 @@ pub struct Config {
     /// Containers with DNS servers of their own. They get REFUSED for external names, so the engine asks those next.
     #[serde(default)]
     pub own_resolvers: BTreeSet<Ipv4Addr>,
+    /// The tunnels to other hosts.
+    #[serde(default)]
+    pub mesh: Option<crate::mesh::Config>,
     /// The names.
     pub dns: Dns,
     /// The ports: routes of kind `tcp` and `udp`.
@@ -52,6 +55,7 @@ impl Config {
             networks: Vec::new(),
             members: BTreeMap::new(),
             own_resolvers: BTreeSet::new(),
+            mesh: None,
             dns: Dns::default(),
             routes: Vec::new(),
         }
@@ -87,6 +91,7 @@ impl Config {
             networks: networks.collect(),
             members,
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
+            mesh: crate::mesh::Config::of(state),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
         }

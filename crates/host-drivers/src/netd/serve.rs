@@ -18,6 +18,7 @@ use super::item::ItemStatus;
 use super::wire::{Request, Response, Status};
 use crate::dns::{ResolverFiles, Server};
 use crate::forward::Ports;
+use crate::mesh::{self, Mesh};
 
 /// How often what could not listen is tried again.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
@@ -31,6 +32,8 @@ pub struct Options {
     pub socket: PathBuf,
     /// What it serves at first, as from the agent's cache: names and ports work before the agent does (R41).
     pub config: Config,
+    /// The host's key and address; without them there is no mesh.
+    pub mesh: Option<mesh::Identity>,
     /// The port of the name server: 53. Tests let the kernel choose (0).
     pub dns_port: u16,
     /// Where the host keeps its own name servers.
@@ -62,6 +65,7 @@ impl Options {
         Self {
             socket: socket.into(),
             config,
+            mesh: None,
             dns_port: 53,
             resolver: ResolverFiles::default(),
             drain: Duration::from_secs(10),
@@ -95,6 +99,7 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
     let (asked, mut requests) = mpsc::channel::<Asked>(16);
     let mut netd = Netd {
         begun: Instant::now(),
+        mesh: Mesh::start(options.mesh),
         server: Server::new(&options.config, options.dns_port, options.resolver),
         ports: Ports::new(descriptors()),
         config: options.config,
@@ -132,6 +137,7 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
 
 struct Netd {
     begun: Instant,
+    mesh: Mesh,
     server: Server,
     ports: Ports,
     config: Config,
@@ -151,6 +157,7 @@ impl Netd {
                 pid: process::id(),
                 up_s: self.begun.elapsed().as_secs(),
                 items: self.items.clone(),
+                mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
                 ports: self.ports.counters(),
             })),
@@ -159,6 +166,7 @@ impl Netd {
 
     /// Serves the configuration. Names first: a port of a project must not take a gateway's.
     async fn apply(&mut self) {
+        self.mesh.set(self.config.mesh.clone()).await;
         let mut items = Vec::new();
         for (gateway, listening) in self.server.set(&self.config).await {
             let network = self.config.networks.iter().find(|network| network.gateway == gateway);

@@ -50,6 +50,8 @@ pub struct Status {
     pub up_s: u64,
     /// Each gateway and port.
     pub items: Vec<ItemStatus>,
+    /// Mesh health; absent from a netd that predates the mesh.
+    pub mesh: Option<host_proto::mesh::MeshStatus>,
     /// What was asked and answered.
     pub dns: DnsCounters,
     /// What each port carried, by its name.

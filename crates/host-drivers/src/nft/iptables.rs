@@ -13,7 +13,22 @@ const FORWARDED: &[&str] = &[
 const LOCAL: &[&str] = &["-i mst+ -m comment --comment muster -j ACCEPT"];
 /// The copy in DOCKER-USER stays ahead of Docker's drops when Docker restarts and reorders FORWARD. The copy in FORWARD
 /// covers packets that leave DOCKER-USER by an operator's RETURN, and engines without that chain.
-const CHAINS: [(&str, &[&str]); 3] = [("DOCKER-USER", FORWARDED), ("FORWARD", FORWARDED), ("INPUT", LOCAL)];
+const CHAINS: &Chains = &[("DOCKER-USER", FORWARDED), ("FORWARD", FORWARDED), ("INPUT", LOCAL)];
+
+const FROM_MESH: &str = "-i mst-mesh -m comment --comment muster -j ACCEPT";
+const MESH_FORWARDED: &[&str] =
+    &[FORWARDED[0], FORWARDED[1], FROM_MESH, "-o mst-mesh -m comment --comment muster -j ACCEPT"];
+/// [`CHAINS`] for a host with peers.
+const MESH_CHAINS: &Chains = &[
+    ("DOCKER-USER", MESH_FORWARDED),
+    ("FORWARD", MESH_FORWARDED),
+    ("INPUT", &[LOCAL[0], "-p udp -m udp --dport 51820 -m comment --comment muster -j ACCEPT"]),
+];
+/// Docker 28 drops packets for containers in the raw table. Its option for trusted interfaces cannot be added to a
+/// network that exists, so this rule goes first instead.
+const RAW_CHAINS: &Chains = &[("PREROUTING", &[FROM_MESH])];
+
+type Chains = [(&'static str, &'static [&'static str])];
 
 /// Keeps the rules in place, in each iptables backend that is in use.
 #[derive(Debug, Default)]
@@ -21,9 +36,17 @@ pub struct Iptables {
     /// The nftables generation at which the rules were last found in place.
     checked: Option<u32>,
     docker_intact: bool,
+    mesh: bool,
 }
 
 impl Iptables {
+    /// Sets whether [`Iptables::ensure`] also admits the mesh.
+    pub fn set_mesh(&mut self, mesh: bool) {
+        if std::mem::replace(&mut self.mesh, mesh) != mesh {
+            self.checked = None;
+        }
+    }
+
     /// Adds the rules that are missing or misplaced. Runs no process while the kernel's ruleset is unchanged.
     ///
     /// # Errors
@@ -37,7 +60,11 @@ impl Iptables {
         let mut intact = false;
         for program in programs() {
             let Some(filter) = list(program, "filter").await? else { continue };
-            restore(program, &edits(&filter, true)).await?;
+            let chains = if self.mesh { MESH_CHAINS } else { CHAINS };
+            restore(program, "filter", &edits(&filter, chains, true)).await?;
+            if self.mesh {
+                edit_raw(program, true).await?;
+            }
             if rules(&filter, "FORWARD").any(|rule| rule.contains("-j DOCKER")) {
                 let nat = list(program, "nat").await?.unwrap_or_default();
                 intact |= rules(&nat, "POSTROUTING").any(|rule| rule.contains("! -o mst"));
@@ -59,7 +86,8 @@ impl Iptables {
     pub async fn remove() -> Result<(), NftError> {
         for program in programs() {
             if let Some(filter) = list(program, "filter").await? {
-                restore(program, &edits(&filter, false)).await?;
+                restore(program, "filter", &edits(&filter, CHAINS, false)).await?;
+                edit_raw(program, false).await?;
             }
         }
         Ok(())
@@ -84,9 +112,15 @@ async fn list(program: &str, table: &str) -> Result<Option<String>, NftError> {
     }
 }
 
-async fn restore(program: &str, edits: &[String]) -> Result<(), NftError> {
+/// A kernel without the raw table has none of Docker's rules there either.
+async fn edit_raw(program: &str, wanted: bool) -> Result<(), NftError> {
+    let Ok(Some(raw)) = list(program, "raw").await else { return Ok(()) };
+    restore(program, "raw", &edits(&raw, RAW_CHAINS, wanted)).await
+}
+
+async fn restore(program: &str, table: &str, edits: &[String]) -> Result<(), NftError> {
     if !edits.is_empty() {
-        let batch = format!("*filter\n{}\nCOMMIT\n", edits.join("\n"));
+        let batch = format!("*{table}\n{}\nCOMMIT\n", edits.join("\n"));
         Program::new([format!("{program}-restore")]).output(&["-w", "5", "--noflush"], &batch).await?;
     }
     Ok(())
@@ -99,11 +133,12 @@ fn rules<'a>(listing: &'a str, chain: &str) -> impl Iterator<Item = &'a str> {
 
 /// The commands that put our rules in place, or remove them. Forwarding rules come after the operator's rules in
 /// DOCKER-USER, so those restrict our published ports as they restrict Docker's.
-fn edits(listing: &str, wanted: bool) -> Vec<String> {
+fn edits(listing: &str, chains: &Chains, wanted: bool) -> Vec<String> {
     let mut edits = Vec::new();
-    for (chain, ours) in CHAINS {
+    for &(chain, ours) in chains {
         let all: Vec<&str> = rules(listing, chain).collect();
-        let (present, others): (Vec<&str>, Vec<&str>) = all.iter().partition(|rule| ours.contains(rule));
+        let (present, others): (Vec<&str>, Vec<&str>) =
+            all.iter().partition(|rule| rule.ends_with("--comment muster -j ACCEPT"));
         let find = |rule: &str| others.iter().position(|other| *other == rule);
         let position = match chain {
             "DOCKER-USER" if !listing.lines().any(|line| line == "-N DOCKER-USER") => continue,
@@ -127,7 +162,10 @@ mod tests {
     use super::*;
 
     fn heads(listing: &str, wanted: bool) -> Vec<String> {
-        edits(listing, wanted).iter().map(|edit| edit.split(" mst+").next().unwrap().to_owned()).collect()
+        edits(listing, CHAINS, wanted)
+            .iter()
+            .map(|edit| edit.split(" mst+").next().unwrap().to_owned())
+            .collect()
     }
 
     #[test]

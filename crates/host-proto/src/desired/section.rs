@@ -109,6 +109,7 @@ impl DesiredState {
         let bytes = match section {
             Section::Networks => serde_json::to_vec(&self.networks)?,
             Section::Firewall => serde_json::to_vec(&self.firewall)?,
+            Section::Peers if self.mesh.is_some() => serde_json::to_vec(&(&self.peers, &self.mesh))?,
             Section::Peers => serde_json::to_vec(&self.peers)?,
             Section::Volumes => serde_json::to_vec(&self.volumes)?,
             Section::Files => serde_json::to_vec(&self.files)?,

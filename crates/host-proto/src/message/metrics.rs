@@ -15,6 +15,9 @@ pub struct Metrics {
     pub at: String,
     /// The machine.
     pub host: HostMetrics,
+    /// Mesh health; absent from agents without a mesh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<crate::mesh::MeshStatus>,
     /// The engine.
     pub engine: EngineMetrics,
     /// The agent itself and its children.

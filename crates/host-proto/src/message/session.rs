@@ -179,6 +179,9 @@ pub struct DockerFacts {
 pub struct WireGuardFacts {
     /// `kernel`, `userspace` or `none`.
     pub mode: String,
+    /// The largest tunnel MTU that the host's interfaces carry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
 }
 
 /// What else lives on a host. Counts, ports and blocks of addresses only; never touched.

@@ -1,7 +1,8 @@
 //! What a host says that it is, and how much of it is in use. More cannot be free than there is.
 
 use super::{Trim, line, list, shorten};
-use crate::limits::{MAX_ITEMS, MAX_REPLICAS, NAME, PARTS, WORD};
+use crate::limits::{MAX_ITEMS, MAX_REPLICAS, NAME, PARTS, TEXT, WORD};
+use crate::mesh::MeshStatus;
 use crate::message::{
     Disk, DiskMetrics, DockerFacts, EngineMetrics, Facts, HostMetrics, Metrics, NetMetrics, ReplicaMetrics,
     WireGuardFacts,
@@ -64,18 +65,29 @@ impl Trim for DockerFacts {
 
 impl Trim for WireGuardFacts {
     fn trim(&mut self) {
-        let Self { mode } = self;
+        let Self { mode, mtu: _ } = self;
         line(mode, WORD);
     }
 }
 
 impl Trim for Metrics {
     fn trim(&mut self) {
-        let Self { seq: _, at, host, engine, agent: _, replicas, dropped_before: _ } = self;
+        let Self { seq: _, at, host, mesh, engine, agent: _, replicas, dropped_before: _ } = self;
         line(at, WORD);
         host.trim();
+        mesh.trim();
         engine.trim();
         list(replicas, MAX_REPLICAS);
+    }
+}
+
+impl Trim for MeshStatus {
+    fn trim(&mut self) {
+        let Self { backend, problems, links } = self;
+        backend.iter_mut().for_each(|text| line(text, WORD));
+        shorten(problems, PARTS);
+        problems.iter_mut().for_each(|text| line(text, TEXT));
+        shorten(links, MAX_ITEMS);
     }
 }
 

@@ -8,7 +8,7 @@ use host_proto::id::{NetworkId, ReplicaId, VolumeId};
 use model::UnixMillis;
 use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
 use model::service::{JoinedNetwork, NetworkSpec};
-use scheduler::address::free_ip;
+use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{known_place, lost};
 use scheduler::left::{Left, left};
 use scheduler::place::lacks;
@@ -102,6 +102,9 @@ impl Services {
             };
             given.writes.push(write);
         }
+        if given.writes.iter().any(|it| matches!(it, ProjectWrite::Network(_) | ProjectWrite::Leave(_))) {
+            self.topology.invalidate();
+        }
         Ok(given.writes)
     }
 
@@ -180,7 +183,7 @@ impl Services {
                 Some(ip) => Some(*ip),
                 None => self.store.last_address(place.id.clone()).await?,
             };
-            let Some(ip) = free_ip(place.subnet, &used, after) else { return Ok(None) };
+            let Some(ip) = free_aliasable_ip(place.subnet, &used, after) else { return Ok(None) };
             given.addresses.entry(place.id.clone()).or_default().push(ip);
             addresses.push(Address { network_id: place.id, ip });
         }
@@ -207,7 +210,7 @@ impl Services {
             given.writes.push(ProjectWrite::Leave(place.id.clone()));
         }
         let mut blocks = view.blocks.clone();
-        blocks.ours.extend(given.networks.iter().filter(|it| it.host_id == *host).map(|it| it.subnet));
+        blocks.ours.extend(given.networks.iter().map(|it| it.subnet));
         blocks.near.extend(world.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
         let shared = view.blocks.shared.get(&spec.global_name(&world.project.name)).copied();
         let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };

@@ -44,6 +44,12 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
                 None => return,
             },
             () = alarm => {}
+            () = services.topology.invalidated.notified() => {
+                if let Err(error) = services.refresh_topology(None).await {
+                    tracing::error!("cannot update the mesh: {error}");
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
             () = stopped(&mut stopping) => return,
         }
         while let Ok(project) = dirty.try_recv() {
@@ -53,7 +59,9 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
         due.extend(alarms.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
         for project in due {
             alarms.remove(&project);
-            if let Some(wait) = services.advance(&project).await {
+            let wait = services.advance(&project).await;
+            services.update_remote_names(&project);
+            if let Some(wait) = wait {
                 alarms.insert(project, Instant::now() + wait);
             }
         }
@@ -79,6 +87,7 @@ impl Services {
 
     async fn step(&self, id: &ProjectId) -> Result<Moved, StoreError> {
         let Some(world) = self.store.project(id.as_str()).await? else { return Ok(Moved::Waits(None)) };
+        self.refresh_topology(Some(&world)).await?;
         let changes = self.host_changes();
         let home = Wanted::at_home(&world, has_ports(&world));
         let mut hosts = self.host_views(&home).await?;
@@ -118,8 +127,9 @@ impl Services {
         }
         state.into_iter().for_each(|state| self.ended.count(state));
         self.hub.projects_changed([world.project.name.clone()]);
+        let refreshed = self.refresh_topology(None).await;
         told.iter().for_each(|host| self.live.state_changed(host));
-        Ok(Moved::On)
+        refreshed.map(|()| Moved::On)
     }
 }
 

@@ -155,6 +155,9 @@ impl Services {
 
     /// A host says how much of it is in use.
     pub(crate) async fn heard_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
+        if metrics.mesh.as_ref().is_some_and(|it| !it.links.is_empty() || !it.problems.is_empty()) {
+            self.hub.hosts_changed([id.to_string()]);
+        }
         let engine = metrics.engine.facts.clone().filter(|_| metrics.engine.up);
         // An agent that does not say what its engine is said that when it connected.
         let told = engine.is_some() || !metrics.engine.up;

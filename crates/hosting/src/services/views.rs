@@ -67,6 +67,7 @@ impl Services {
                 left_volumes: left.get(&load.host.id).cloned(),
                 blocks: Blocks {
                     range: self.networks,
+                    fleet: self.topology.get().subnets(),
                     ours: load.networks.iter().map(|(_, it)| it.subnet).collect(),
                     // Of several with one name, the oldest is joined.
                     shared: load

@@ -45,6 +45,16 @@ impl Subnet {
         Ok(block)
     }
 
+    /// Its first address.
+    pub fn base(self) -> Ipv4Addr {
+        self.base
+    }
+
+    /// Its prefix length.
+    pub fn prefix(self) -> u8 {
+        self.prefix
+    }
+
     /// Whether an address is one of the block.
     pub fn contains(self, ip: Ipv4Addr) -> bool {
         self.masked(ip) == self.base.to_bits()

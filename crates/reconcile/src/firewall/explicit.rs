@@ -18,7 +18,7 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
         Chain::NetIn => &mut chains.net_in,
         Chain::NetOut => &mut chains.net_out,
         Chain::HostIn => &mut chains.host_in,
-        Chain::MeshIn => return Err("this host has no mesh yet".to_owned()),
+        Chain::MeshIn => return Err("explicit mesh rules are not supported".to_owned()),
         Chain::Unknown => return Err("this version does not know where the rule stands".to_owned()),
     };
     let src = End::of(&rule.src, zones)?;

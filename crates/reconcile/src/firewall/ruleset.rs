@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use host_proto::id::NetworkId;
+use host_proto::mesh::INTERFACE;
 use sha2::{Digest, Sha256};
 
 use super::block::Subnet;
@@ -39,6 +40,8 @@ pub(super) struct Chains {
     pub(super) net_out: Vec<String>,
     pub(super) net_in: Vec<String>,
     pub(super) host_in: Vec<String>,
+    /// Whole chains, by name.
+    pub(super) mesh: Vec<(&'static str, Vec<String>)>,
 }
 
 /// A table for nft, to be printed and compared.
@@ -60,7 +63,11 @@ impl Ruleset {
         for (name, lines) in hooks(zones) {
             chain(&mut text, &name, &lines);
         }
-        chain(&mut text, "leaving", &dispatch(zones, "from", REJECT));
+        let has_mesh = !chains.mesh.is_empty();
+        for (name, lines) in &chains.mesh {
+            chain(&mut text, name, lines);
+        }
+        chain(&mut text, "leaving", &dispatch(zones, "from", has_mesh));
         let mut entering = vec!["jump net_in".to_owned(), "drop".to_owned()];
         if !published.is_empty() {
             entering.insert(1, "ct status dnat accept".to_owned());
@@ -69,12 +76,12 @@ impl Ruleset {
             }
         }
         chain(&mut text, "entering", &entering);
-        chain(&mut text, "to_host", &dispatch(zones, "host", REJECT));
+        chain(&mut text, "to_host", &dispatch(zones, "host", has_mesh));
         chain(&mut text, "net_out", &chains.net_out);
         chain(&mut text, "net_in", &chains.net_in);
         chain(&mut text, "host_in", &chains.host_in);
         for zone in zones {
-            chain(&mut text, &format!("from_{}", zone.bridge), &from(zone, range));
+            chain(&mut text, &format!("from_{}", zone.bridge), &from(zone, range, has_mesh));
             let mut to_host = host(zone);
             if zone.world && !published.is_empty() {
                 to_host.push("meta nfproto ipv4 jump published_in".to_owned());
@@ -143,28 +150,34 @@ fn hooks(zones: &[Zone]) -> [(String, Vec<String>); 2] {
 }
 
 /// To the chain of the bridge that the packet came in by, and refused when it is none that the table knows.
-fn dispatch(zones: &[Zone], prefix: &str, otherwise: &str) -> Vec<String> {
+fn dispatch(zones: &[Zone], prefix: &str, has_mesh: bool) -> Vec<String> {
     let jumps: Vec<_> =
         zones.iter().map(|zone| format!("\"{0}\" : jump {prefix}_{0}", zone.bridge)).collect();
     let mut lines = Vec::new();
     if !jumps.is_empty() {
         lines.push(format!("iifname vmap {{ {} }}", jumps.join(", ")));
     }
-    lines.push(otherwise.to_owned());
+    if has_mesh {
+        lines.push(format!("iifname \"{INTERFACE}\" jump {prefix}_mesh"));
+    }
+    lines.push(REJECT.to_owned());
     lines
 }
 
 /// What a network's containers may reach. An address that is not theirs is dropped first: names are answered, and rules
 /// decided, by the address that asks.
-fn from(zone: &Zone, range: Subnet) -> Vec<String> {
+fn from(zone: &Zone, range: Subnet, has_mesh: bool) -> Vec<String> {
     let mut lines = vec![
         format!("oifname \"{}\" accept", zone.bridge),
         format!("ip saddr != {} drop", zone.subnet),
         "jump net_out".to_owned(),
+    ];
+    lines.extend(has_mesh.then(|| format!("oifname \"{INTERFACE}\" jump to_mesh")));
+    lines.extend([
         "oifname \"mst*\" jump net_in".to_owned(),
         format!("oifname \"mst*\" {REJECT}"),
         format!("ip daddr {range} {REJECT}"),
-    ];
+    ]);
     if zone.world {
         lines.push(format!("ip saddr {} accept", zone.subnet));
     }

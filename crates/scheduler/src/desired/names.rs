@@ -2,13 +2,25 @@
 //! does, to those that are there, so that what starts can be found by name.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType};
-use model::hosting::{Phase, ProjectWorld, Replica};
+use host_proto::id::NetworkId;
+use model::hosting::{Address, Phase, ProjectWorld, Replica};
 
 use crate::judge::takes_traffic;
 
 pub(super) fn add(project: &ProjectWorld, running: &[&Replica], records: &mut Vec<DnsRecord>) {
+    add_with(project, running, |it| Some((it.ip, it.network_id.clone())), records);
+}
+
+/// `answer` gives the address to answer with and the local network that may ask for it, if there is one.
+pub(crate) fn add_with(
+    project: &ProjectWorld,
+    running: &[&Replica],
+    answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
+    records: &mut Vec<DnsRecord>,
+) {
     let mut names: BTreeMap<String, Vec<DnsValue>> = BTreeMap::new();
     for service in &project.services {
         let all: Vec<&Replica> = running.iter().copied().filter(|it| it.service_id == service.id).collect();
@@ -16,12 +28,8 @@ pub(super) fn add(project: &ProjectWorld, running: &[&Replica], records: &mut Ve
             let aliases = project.release_of(replica).map_or(&[][..], |it| &it.spec.container.networks);
             for address in &replica.addresses {
                 let place = project.networks.iter().find(|it| it.id == address.network_id);
-                let Some(place) = place else { continue };
-                let value = DnsValue {
-                    ip: address.ip.into(),
-                    network_id: address.network_id.clone(),
-                    host_id: Some(replica.host_id.clone()),
-                };
+                let Some((place, (ip, network_id))) = place.zip(answer(address)) else { continue };
+                let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
                 let more = aliases.iter().find(|it| it.network == place.spec.name);
                 let more = more.map_or(&[][..], |it| &it.aliases).iter().cloned();
                 let own = [service.name.clone(), format!("{}-{}", service.name, replica.number)];

@@ -89,7 +89,7 @@ impl Store {
 }
 
 /// `which`: a condition on the column with the host's identifier, which it calls `{}`.
-fn loads<P: Params + Copy>(
+pub(super) fn loads<P: Params + Copy>(
     conn: &Connection,
     which: &str,
     params: P,

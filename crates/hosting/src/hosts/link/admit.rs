@@ -134,6 +134,7 @@ impl Connection {
         services.store.confirm_host_token(self.id.clone(), self.arrival.token, at, until).await?;
         self.tasks = Some(services.live.begin(&self.id, self.start(at, hello.facts.docker.clone())));
         services.heard_hello(&self.id, hello).await?;
+        services.update_mesh_member(&self.id, &hello.facts, self.arrival.address).await?;
         let age = at.0.saturating_sub(self.arrival.link.token_created_at.0);
         let host = host_of(&services, &self.id, hello).await?;
         let welcome = Welcome {

@@ -27,8 +27,6 @@ use crate::context::Context;
 use crate::hosts::link::{self, Arrival};
 use crate::services::allocate::{random, unsigned};
 
-/// The UDP port of the mesh.
-const MESH_PORT: u16 = 51820;
 /// Longest name of a host.
 const MAX_NAME: usize = 63;
 
@@ -66,6 +64,7 @@ pub(super) async fn join(
             if !again {
                 // The machine that was this host before has no token any more, and must not hear another word.
                 context.services.live.forget(&host.id, "another machine has joined in its place");
+                context.services.topology.invalidate();
             }
             crate::live::tell_of_silence(&context.hub, &host.id, Instant::now());
             let answer = JoinAnswer {
@@ -75,7 +74,7 @@ pub(super) async fn join(
                 mesh: MeshAddress {
                     ip: host.mesh_ip.into(),
                     subnet: context.services.mesh.to_string(),
-                    listen_port: MESH_PORT,
+                    listen_port: host_proto::mesh::PORT,
                     mtu_max: 1420,
                 },
                 registry: RegistryAddress::default(),

@@ -147,6 +147,7 @@ pub(super) async fn remove(
     let entry = caller.entry("host.remove", format!("host/{}", host.name));
     match context.store.remove_host(host.id.clone(), unless, entry).await? {
         HostRemoved::Removed(host, projects) => {
+            context.services.topology.invalidate();
             live.forget(&host.id, &format!("removed by {}", caller.name()));
             context.hub.hosts_changed([host.id.to_string()]);
             projects.into_iter().for_each(|project| context.services.look_at(project));

@@ -122,6 +122,7 @@ pub(super) async fn remove(
     let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
     if deployment.is_none() && world.replicas.is_empty() && world.volumes.is_empty() {
         context.store.remove_project(world.project.id, entry).await?;
+        context.services.topology.invalidate();
         context.hub.projects_changed([name]);
         return Ok(StatusCode::NO_CONTENT.into_response());
     }

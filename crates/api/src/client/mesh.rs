@@ -1,0 +1,22 @@
+//! Calls about the mesh.
+
+use reqwest::Method;
+
+use super::{Client, ClientError, path_part};
+use crate::mesh::{Mesh, MeshSettings};
+
+impl Client {
+    /// `GET /mesh`.
+    pub async fn mesh(&self) -> Result<Mesh, ClientError> {
+        self.get("/mesh").await
+    }
+
+    /// `PUT /mesh/hosts/{host}`.
+    pub async fn set_mesh_settings(
+        &self,
+        host: &str,
+        settings: &MeshSettings,
+    ) -> Result<MeshSettings, ClientError> {
+        self.send(Method::PUT, &format!("/mesh/hosts/{}", path_part(host)), Some(settings)).await
+    }
+}

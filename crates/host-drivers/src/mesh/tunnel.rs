@@ -1,0 +1,110 @@
+//! Keeps an open WireGuard device's peers and routes as configured, and tracks each peer's health.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
+use reconcile::mesh_link::Link;
+
+use super::device::{Device, Key, decode_key};
+use super::interface::Interface;
+use super::probe::Prober;
+use super::{Config, Identity, Peer};
+
+/// How often the address and routes are restored, in case another program removed them.
+const RESYNC_EVERY: Duration = Duration::from_secs(10);
+
+pub(super) struct Tunnel {
+    address: Ipv4Addr,
+    interface: Interface,
+    device: Device,
+    prober: Prober,
+    peers: BTreeMap<Key, Tracked>,
+    /// What the interface was last configured with, and when.
+    synced: Option<(Config, Instant)>,
+    problems: Vec<String>,
+}
+
+struct Tracked {
+    /// What the device has.
+    applied: Option<Peer>,
+    created: Instant,
+    link: Link,
+    rtt_us: Option<u32>,
+}
+
+impl Tunnel {
+    pub(super) async fn open(identity: &Identity) -> io::Result<Self> {
+        let key = decode_key(identity.private_key.expose())
+            .ok_or_else(|| io::Error::other("the private key is damaged; join this host again"))?;
+        let interface = Interface::connect()?;
+        let device = Device::open(&interface, key).await?;
+        Ok(Self {
+            address: identity.address,
+            interface,
+            device,
+            prober: Prober::open()?,
+            peers: BTreeMap::new(),
+            synced: None,
+            problems: Vec::new(),
+        })
+    }
+
+    /// Applies what has changed, sends the probes that are due and reports.
+    pub(super) async fn tick(&mut self, config: &Config) -> io::Result<MeshStatus> {
+        let counters = self.device.counters().await?;
+        if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_EVERY) {
+            self.problems = self.interface.configure(self.address, config).await?;
+            for key in counters.keys().filter(|key| !config.peers.iter().any(|it| it.key == **key)) {
+                self.device.remove_peer(*key).await?;
+            }
+            self.synced = Some((config.clone(), Instant::now()));
+        }
+        self.peers.retain(|key, _| counters.contains_key(key));
+        let mut links = Vec::new();
+        for peer in &config.peers {
+            let new =
+                || Tracked { applied: None, created: Instant::now(), link: Link::default(), rtt_us: None };
+            let tracked = self.peers.entry(peer.key).or_insert_with(new);
+            let (now, seen) =
+                (tracked.created.elapsed(), counters.get(&peer.key).copied().unwrap_or_default());
+            let endpoint = tracked.link.next_endpoint(now, seen.rx_bytes, &peer.endpoints);
+            if endpoint.is_some() || tracked.applied.as_ref() != Some(peer) {
+                self.device.set_peer(peer, endpoint).await?;
+                tracked.applied = Some(peer.clone());
+            }
+            if tracked.link.needs_probe(now) {
+                self.prober.send(peer.address, config.mtu);
+            }
+            let state = tracked.link.state(now);
+            links.push(LinkStatus {
+                host_id: peer.host_id.clone(),
+                state,
+                endpoint: endpoint.or(seen.endpoint),
+                rtt_us: tracked.rtt_us.filter(|_| state != LinkState::Down),
+                rx_bytes: seen.rx_bytes,
+                tx_bytes: seen.tx_bytes,
+            });
+        }
+        Ok(MeshStatus {
+            backend: Some(self.device.backend().to_owned()),
+            problems: self.problems.clone(),
+            links,
+        })
+    }
+
+    /// Records replies to probes until it is cancelled or the socket fails.
+    pub(super) async fn receive_replies(&mut self) -> io::Result<()> {
+        loop {
+            let reply = self.prober.receive().await?;
+            let is_sender =
+                |it: &&mut Tracked| it.applied.as_ref().is_some_and(|it| it.address == reply.from);
+            if let Some(tracked) = self.peers.values_mut().find(is_sender) {
+                tracked.link.on_reply(tracked.created.elapsed(), reply.full_size);
+                tracked.rtt_us = Some(reply.rtt_us);
+            }
+        }
+    }
+}

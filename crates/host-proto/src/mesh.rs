@@ -1,0 +1,86 @@
+//! The WireGuard mesh: what a desired state says besides its peers, and the health that a host reports.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{HostId, NetworkId};
+
+/// The name of the interface. It has the prefix of our bridges, so a firewall without mesh rules keeps it closed.
+pub const INTERFACE: &str = "mst-mesh";
+/// The UDP port that every host listens on.
+pub const PORT: u16 = 51820;
+/// The smallest tunnel MTU.
+pub const MIN_MTU: u16 = 1280;
+/// The largest tunnel MTU: Ethernet's 1500 less [`OVERHEAD`].
+pub const MAX_MTU: u16 = 1420;
+/// Bytes that WireGuard over IPv6 adds to a packet.
+pub const OVERHEAD: u16 = 80;
+
+/// How a host's networks extend to its peers.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Mesh {
+    /// The tunnel MTU, which is the same on all hosts.
+    pub mtu: u16,
+    /// The mesh address of each peer.
+    pub addresses: BTreeMap<HostId, Ipv4Addr>,
+    /// For each local network, its subnets on other hosts.
+    pub remote_subnets: BTreeMap<NetworkId, Vec<String>>,
+    /// For replicas in a subnet that is not unique: their address, and the one that other hosts use for them.
+    pub aliases: BTreeMap<Ipv4Addr, Ipv4Addr>,
+}
+
+/// A host's view of the mesh.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MeshStatus {
+    /// `kernel` or `userspace`; absent without an interface.
+    pub backend: Option<String>,
+    /// What could not be set up, with the fix.
+    pub problems: Vec<String>,
+    /// One entry per peer.
+    pub links: Vec<LinkStatus>,
+}
+
+impl MeshStatus {
+    /// Whether the two differ only in counters and round-trip times.
+    pub fn same_health(&self, other: &Self) -> bool {
+        let health = |link: &LinkStatus| (link.host_id.clone(), link.state);
+        (&self.backend, &self.problems) == (&other.backend, &other.problems)
+            && self.links.iter().map(health).eq(other.links.iter().map(health))
+    }
+}
+
+/// The tunnel to one peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkStatus {
+    /// The peer.
+    pub host_id: HostId,
+    /// What the probes say.
+    pub state: LinkState,
+    /// Where packets are sent.
+    pub endpoint: Option<SocketAddr>,
+    /// Round-trip time of the last probe, in microseconds.
+    pub rtt_us: Option<u32>,
+    /// Bytes received.
+    pub rx_bytes: u64,
+    /// Bytes sent.
+    pub tx_bytes: u64,
+}
+
+/// The result of probing a peer through its tunnel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkState {
+    /// Probes are answered.
+    Up,
+    /// Small probes are answered, and those of full size are not.
+    Degraded,
+    /// No probe is answered.
+    Down,
+    /// No result yet, or one that this version does not know.
+    #[serde(other)]
+    Connecting,
+}

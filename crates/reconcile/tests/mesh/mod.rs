@@ -1,0 +1,46 @@
+//! Tunnel health and endpoint selection on a virtual clock.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use host_proto::mesh::LinkState;
+use reconcile::mesh_link::Link;
+
+#[test]
+fn h38_endpoints_rotate_only_while_the_peer_is_silent() {
+    let candidates = [1, 2].map(|port| SocketAddr::from(([192, 0, 2, 1], port)));
+    let mut link = Link::default();
+    // Packets arrive from second 15 to second 600.
+    let switch = |second: u64| {
+        let received = second.clamp(14, 600) - 14;
+        Some((second, link.next_endpoint(Duration::from_secs(second), received, &candidates)?.port()))
+    };
+    assert_eq!(
+        (0..640).filter_map(switch).collect::<Vec<_>>(),
+        [(0, 1), (6, 2), (12, 1), (630, 1), (636, 2)]
+    );
+    assert_eq!(Link::default().next_endpoint(Duration::ZERO, 0, &[]), None);
+}
+
+#[test]
+fn a_link_tells_an_outage_from_lost_large_packets() {
+    use LinkState::{Connecting, Degraded, Down, Up};
+    let (mut link, mut states) = (Link::default(), Vec::new());
+    for second in 0..180 {
+        let now = Duration::from_secs(second);
+        let replies: &[bool] = match second {
+            20..50 | 80..110 | 150.. => &[false, true],
+            110..150 => &[false],
+            _ => &[],
+        };
+        states.push(link.state(now));
+        if link.needs_probe(now) {
+            for full_size in replies {
+                link.on_reply(now, *full_size);
+                states.push(link.state(now));
+            }
+        }
+    }
+    states.dedup();
+    assert_eq!(states, [Connecting, Down, Up, Down, Up, Degraded, Up]);
+}
