@@ -124,7 +124,7 @@ impl Net {
                     Drift::Missing => "was removed",
                     Drift::Altered => "was changed",
                 };
-                self.warn(&format!("our table of the firewall {what} by somebody; it is in place again"));
+                self.warn(&format!("Muster's nftables table {what} externally; restored it"));
             }
         }
         if let Some(state) = state {
@@ -170,7 +170,7 @@ impl Net {
             Err(error) => {
                 self.given = None;
                 self.selftest.dns_ok = false;
-                return vec![failed(Section::Dns, "netd", "names and ports", &error)];
+                return vec![failed(Section::Dns, "netd", "DNS and published ports", &error)];
             }
         };
         self.selftest.dns_ok = !items.iter().any(|item| item.section == Section::Dns && item.error.is_some());
@@ -191,6 +191,7 @@ impl Net {
         };
         // A netd from before the mesh ignores what it does not know. Its unit, or the next pass, starts this binary.
         if status.mesh.is_none()
+            && config.mesh.is_some()
             && !std::mem::replace(&mut self.replaced_netd, true)
             && let Ok(pid @ 2..) = i32::try_from(status.pid)
             && kill(Pid::from_raw(pid), Signal::SIGTERM).is_ok()
@@ -226,15 +227,15 @@ impl Net {
     /// Starts netd in a session of its own: it outlives this agent (R41).
     async fn spawn(&self) -> Result<(), String> {
         let Some([program, arguments @ ..]) = self.command.as_deref() else {
-            return Err("netd does not run".to_owned());
+            return Err("netd is not running".to_owned());
         };
         let mut command = tokio::process::Command::new("setsid");
         command.arg("--fork").arg(program).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::inherit());
-        tracing::info!("netd does not run: starting it");
-        let ended = command.status().await.map_err(|error| format!("netd cannot be started: {error}"))?;
+        tracing::info!("netd is not running; starting it");
+        let ended = command.status().await.map_err(|error| format!("cannot start netd: {error}"))?;
         if !ended.success() {
-            return Err(format!("netd cannot be started: {ended}"));
+            return Err(format!("cannot start netd: {ended}"));
         }
         Ok(())
     }
