@@ -1,5 +1,7 @@
 """A control plane with several joined hosts."""
 
+import pathlib
+import shutil
 from collections.abc import Sequence
 from typing import Any
 
@@ -24,6 +26,13 @@ class Cluster:
         self.plane = Plane(world, self.lab, flags)
         for host in self.hosts if joined else ():
             join(self.plane, host)
+
+    def replace_plane(self, program: pathlib.Path) -> None:
+        """Starts over with an empty control plane from another binary."""
+        self.plane.stop()
+        shutil.rmtree(self.plane.data)
+        self.plane.program = program
+        self.plane.start()
 
     def running(self, project: str, service: str) -> list[tuple[Host, Json]]:
         """The running containers of a service on the hosts that have power, as the engines list them."""

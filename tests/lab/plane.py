@@ -29,11 +29,11 @@ def lacks(*commands):
 
 class Plane(Muster):
     def __init__(self, world, lab, flags=()):
-        self.lab = lab
+        self.lab, self.program = lab, binary()
         super().__init__(world, "plane", tls=True, flags=flags, listen=(f"{wire.CLIENT}:4320", f"{wire.CLIENT}:5050"))
 
     def command(self, *argv):
-        return self.lab.client(binary(), *argv)
+        return self.lab.client(self.program, *argv)
 
     def link(self):
         link = super().link()

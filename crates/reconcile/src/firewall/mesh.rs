@@ -60,13 +60,10 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
     }
     let clamp =
         |side| format!("{side} \"{INTERFACE}\" tcp flags & syn == syn tcp option maxseg size set rt mtu");
-    // Health probes, and ACME challenges that another ingress forwards.
-    let to_host =
-        ["icmp type echo-request", "tcp dport 80"].map(|it| format!("ip saddr {hosts} {it} accept"));
     vec![
         ("to_mesh", outbound),
         ("from_mesh", inbound),
-        ("host_mesh", to_host.to_vec()),
+        ("host_mesh", vec![format!("ip saddr {hosts} icmp type echo-request accept")]),
         ("mesh_dnat", dnat),
         ("mesh_snat", snat),
         ("mesh_mss", vec![hook("filter", "forward", -6), clamp("iifname"), clamp("oifname")]),
