@@ -67,7 +67,11 @@ pub(super) async fn join(
                 context.services.live.forget(&host.id, "replaced by another machine");
                 context.services.topology.invalidate();
             }
-            crate::live::tell_of_silence(&context.hub, &host.id, Instant::now());
+            crate::live::tell_of_silence(
+                &context.hub,
+                &host.id,
+                Instant::now() + context.services.live.timers.offline_after,
+            );
             let answer = JoinAnswer {
                 host_id: host.id.clone(),
                 name: host.name.clone(),
