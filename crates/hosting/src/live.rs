@@ -1,6 +1,7 @@
 //! In-memory state of hosts: their connections and latest reports. Everything durable is in the store.
 
 pub(crate) mod known;
+mod mesh;
 mod outages;
 pub(crate) mod usage;
 

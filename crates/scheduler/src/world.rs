@@ -54,6 +54,8 @@ pub struct HostView {
     pub presence: Presence,
     /// It was offline for so long that its stateless replicas run elsewhere (OFF-2).
     pub failed_over: bool,
+    /// It has peers and reaches none of them through the mesh.
+    pub mesh_failed: bool,
     /// It is connected, and no container engine answers there.
     pub engine_down: bool,
     /// How many replicas of all projects it has.

@@ -45,6 +45,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         presence: Presence::Online,
         engine_down: false,
         failed_over: false,
+        mesh_failed: false,
         replicas: 0,
         ports: BTreeMap::new(),
         foreign_ports: BTreeSet::new(),

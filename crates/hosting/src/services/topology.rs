@@ -8,7 +8,6 @@ use host_proto::DesiredState;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::Facts;
 use model::hosting::ProjectWorld;
-use scheduler::Presence;
 use scheduler::mesh::Topology;
 use server_base::lock;
 use store::StoreError;
@@ -103,7 +102,7 @@ impl Services {
             }
         }
         let projects: Vec<_> = local.iter().chain(&remote).collect();
-        topology.extend(state, id, &projects, |host| self.live.presence(host) != Presence::Gone);
+        topology.extend(state, id, &projects, |host| self.live.is_reachable(host));
         Ok(())
     }
 }

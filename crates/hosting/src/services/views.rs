@@ -56,6 +56,7 @@ impl Services {
             HostView {
                 presence: live.presence,
                 failed_over: self.live.monitor().is_failed_over(&load.host.id),
+                mesh_failed: self.live.is_mesh_failed(&load.host.id),
                 engine_down: live.engine_down,
                 replicas: load.replicas,
                 ports,

@@ -110,6 +110,7 @@ impl Sim {
             presence: Presence::Online,
             engine_down: false,
             failed_over: false,
+            mesh_failed: false,
             replicas: 0,
             ports: BTreeMap::new(),
             foreign_ports: std::collections::BTreeSet::new(),
