@@ -5,10 +5,12 @@ mod access;
 mod assignments;
 mod availability;
 mod configs;
+mod connections;
 mod hosting;
 mod labels;
 mod mask;
 mod mesh;
+mod packages;
 mod path;
 mod trust;
 
