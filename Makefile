@@ -65,7 +65,7 @@ interop: ## the tests with other makers' agents and servers (ARGS="word" runs on
 	@tools/bootstrap test
 	@interop/build
 	@cargo build --package muster --package opamp-client --bins --examples
-	@MUSTER_BIN=$(TARGET)/debug/muster interop/run $(ARGS)
+	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster interop/run $(ARGS)
 
 lab: ## the tests on several hosts with their own Docker engines, as root (ARGS="word" as above)
 	@tools/bootstrap lab
@@ -73,7 +73,7 @@ lab: ## the tests on several hosts with their own Docker engines, as root (ARGS=
 	@interop/build go
 	@$(if $(MUSTER_TEST_FULL),tests/lab/build)
 	@cargo build --workspace --bin muster --example agent --test engine
-	@MUSTER_BIN=$(TARGET)/debug/muster tests/lab/run $(ARGS)
+	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster tests/lab/run $(ARGS)
 
 bench: ## measure what agents and hosts cost, beside a stateless server on opamp-go and beside docker run
 	@tools/bootstrap bench
