@@ -69,6 +69,7 @@ impl App {
         let Ready { store, sealer, certificates, first_start, restored_at } = setup::prepare(&config).await?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
         let settings = fleet::Settings {
+            terminates_tls: certificates.is_some(),
             max_agents: config.max_agents,
             max_message: config.max_message,
             trusted_proxies: config.trusted_proxies.clone(),

@@ -14,6 +14,7 @@ mod damped;
 mod decide;
 mod failures;
 mod live;
+mod missing_components;
 mod offers;
 mod placed;
 mod plan;

@@ -2,14 +2,19 @@
 //! `runtime` and `context` assemble the features, and `opamp` is the protocol handler that passes reports to them.
 
 mod agents;
+mod components;
 mod configs;
 mod connections;
 mod context;
+mod custom_messages;
 mod enrolment;
 pub mod metrics;
 mod opamp;
 mod packages;
+mod restarts;
 mod runtime;
+mod targets;
+mod trust;
 
 use utoipa_axum::router::OpenApiRouter;
 
@@ -24,4 +29,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(connections::routes::router())
         .merge(packages::routes::router())
         .merge(enrolment::routes::router())
+        .merge(custom_messages::routes::router())
+        .merge(restarts::routes::router())
+        .merge(trust::routes::router())
 }

@@ -2,6 +2,7 @@
 
 #[cfg(target_os = "linux")]
 pub(crate) mod agent;
+mod agent_commands;
 mod agents;
 mod api_tokens;
 mod apply;
@@ -9,6 +10,8 @@ mod archive;
 mod assign;
 mod assignments;
 mod audit;
+mod certificates;
+mod components;
 mod config_secrets;
 mod configs;
 mod connections;
@@ -43,6 +46,7 @@ pub(crate) use api_tokens::api_tokens;
 pub(crate) use archive::{backup, restore};
 pub(crate) use assignments::assignments;
 pub(crate) use audit::audit;
+pub(crate) use certificates::certificates;
 pub(crate) use configs::configs;
 pub(crate) use connections::connections;
 pub(crate) use contexts::contexts;

@@ -40,6 +40,7 @@ mod routes;
 mod settling;
 mod setup;
 mod spread;
+mod trust;
 mod versions;
 mod words;
 mod world;

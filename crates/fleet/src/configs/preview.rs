@@ -61,7 +61,12 @@ impl Configs {
     }
 }
 
-fn preview_query(plan: &Plan, proposal: Proposal<'_>, revision: RevisionId, limit: u32) -> PreviewQuery {
+pub(super) fn preview_query(
+    plan: &Plan,
+    proposal: Proposal<'_>,
+    revision: RevisionId,
+    limit: u32,
+) -> PreviewQuery {
     let Proposal { id, slot, selector, priority } = proposal;
     // A new assignment is younger than all others.
     let age = id.unwrap_or(AssignmentId(i64::MAX));

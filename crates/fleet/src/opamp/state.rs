@@ -28,6 +28,8 @@ pub(crate) struct AgentState {
     placed: Mutex<Option<Box<Placed>>>,
     offers: Mutex<Option<Box<Offers>>>,
     unapproved: AtomicBool,
+    /// The generation of trust changes that its admission saw.
+    pub(crate) trust_generation: AtomicU64,
     /// Digests of the last effective configuration that contained secrets: as reported, and as stored.
     scrubbed: Mutex<Option<Box<[Kept; 2]>>>,
 }

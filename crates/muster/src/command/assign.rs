@@ -3,6 +3,7 @@
 
 use api::Client;
 use api::assignments::{Assignment, AssignmentPatch, NewAssignment, Preview, PreviewRequest, SetRevision};
+use api::components::CheckedPreview;
 use api::configs::DiffQuery;
 use api::packages::PackageVersion;
 use model::Selector;
@@ -24,7 +25,8 @@ const NAMED: u32 = 10;
 const TRIES: usize = 5;
 
 async fn looked_at(client: &Client, asked: &PreviewRequest) -> Result<Preview, Failure> {
-    let preview = client.preview(asked).await?;
+    let CheckedPreview { preview, missing_components } = client.checked_preview(asked).await?;
+    super::components::warn(&missing_components);
     if let Some(text) = reach::nobody(&preview) {
         output::warning(&text);
     }

@@ -4,6 +4,7 @@ use api::assignments::{
     AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
     PreviewRequest, RevisionRef,
 };
+use api::components::CheckedPreview;
 use axum::Json;
 use axum::extract::State;
 use model::assignment::{DEFAULT_BATCH_PERCENT, rollout::batch_size};
@@ -15,6 +16,7 @@ use store::{AgentQuery, PreviewOutcome};
 
 use super::assignments::{find, percent, revision_of, selector};
 use crate::configs::Plan;
+use crate::configs::missing_components;
 use crate::configs::preview::Proposal;
 use crate::context::Context;
 
@@ -73,12 +75,12 @@ pub(super) async fn agents(
 /// Previews which agents would get a revision, and why others would not. Changes nothing.
 #[utoipa::path(post, path = "/assignments/preview", operation_id = "preview_assignment", tag = "assignments",
     request_body = PreviewRequest, responses((status = OK, description = "The agents that would receive \
-         it.", body = Preview)))]
+         it.", body = CheckedPreview)))]
 pub(super) async fn preview(
     State(context): State<Context>,
     _: Caller,
     Body(request): Body<PreviewRequest>,
-) -> Result<Json<Preview>, ApiError> {
+) -> Result<Json<CheckedPreview>, ApiError> {
     let PreviewRequest { config, revision, selector: text, priority, batch_percent, assignment, limit } =
         request;
     let (row, slot) = revision_of(&context, &config, revision).await?;
@@ -95,7 +97,7 @@ pub(super) async fn preview(
         0 => 0,
         gets => gets.div_ceil(batch_size(gets, percent)),
     };
-    Ok(Json(Preview {
+    let preview = Preview {
         matched: found.matched,
         gets: found.gets,
         changes: found.gets,
@@ -106,7 +108,9 @@ pub(super) async fn preview(
         batches: u32::try_from(batches).unwrap_or(u32::MAX),
         total: found.matched,
         agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent)).collect(),
-    }))
+    };
+    let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
+    Ok(Json(CheckedPreview { preview, missing_components }))
 }
 
 fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent) -> PreviewAgent {
