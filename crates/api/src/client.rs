@@ -11,6 +11,7 @@ mod connections;
 mod hosting;
 mod labels;
 mod mask;
+mod mesh;
 mod packages;
 mod path;
 mod trust;

@@ -16,6 +16,7 @@ pub mod connections;
 pub mod history;
 pub mod hosts;
 pub mod labels;
+pub mod mesh;
 pub mod overview;
 pub mod packages;
 pub mod problem;

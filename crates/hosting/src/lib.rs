@@ -5,6 +5,7 @@ mod availability;
 mod context;
 mod hosts;
 mod live;
+mod mesh;
 pub mod metrics;
 mod services;
 
@@ -29,6 +30,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(availability::routes::router())
         .merge(hosts::routes::router())
         .merge(services::routes::router())
+        .merge(mesh::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.

@@ -22,6 +22,7 @@ mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod mesh;
 mod packages;
 mod services;
 
@@ -124,6 +125,8 @@ pub(crate) enum Command {
     Certificates(certificates::CertificatesArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
+    /// Inspect and configure the encrypted network between hosts
+    Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
     /// Show the plan for a Compose project

@@ -51,6 +51,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Tokens(args) => command::tokens(args, global),
         Command::Certificates(args) => command::certificates(args, global),
         Command::Hosts(args) => command::hosting::hosts(args, global),
+        Command::Mesh(args) => command::hosting::mesh(args, global),
         Command::Deploy(args) => command::hosting::deploy(args, global),
         Command::Diff(args) => command::hosting::diff(args, global),
         Command::Deployments(args) => command::hosting::deployments(args, global),

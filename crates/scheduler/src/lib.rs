@@ -14,6 +14,7 @@ pub mod global;
 pub mod hash;
 pub mod judge;
 pub mod left;
+pub mod mesh;
 pub mod mobility;
 pub mod place;
 mod requirements;

@@ -30,6 +30,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "secrets",
             "registries",
             "hosts",
+            "mesh",
             "agent",
         ],
     ),
