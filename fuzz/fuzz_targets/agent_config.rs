@@ -1,9 +1,9 @@
 //! Agent configurations: any text can be validated, masked, rendered with secrets and compared with any report.
 #![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use agent_config::{ConfigFile, ConfigFiles, check, drift};
 use agent_config::{redact, secret};
+use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|texts: (&str, &str, bool)| {
     let (text, other, json) = texts;

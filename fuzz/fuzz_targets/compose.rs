@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use libfuzzer_sys::fuzz_target;
 use compose::{Input, Severity, SourceFile};
+use libfuzzer_sys::fuzz_target;
 use model::service::ServiceSpec;
 
 fuzz_target!(|texts: (&str, &str)| {

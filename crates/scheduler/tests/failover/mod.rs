@@ -145,7 +145,17 @@ fn a_drain_starts_replacements_first_and_maintenance_stops_dependents_first() {
 
 #[test]
 fn seeded_fault_sequences_stop_nothing_wrongly_double_no_singleton_and_converge() {
-    let sequences = if std::env::var_os("MUSTER_TEST_FULL").is_some() { 10_000 } else { 100 };
+    fault_sequences(100);
+}
+
+mod full {
+    #[test]
+    fn ten_thousand_fault_sequences() {
+        super::fault_sequences(10_000);
+    }
+}
+
+fn fault_sequences(sequences: u64) {
     let failed = (0..sequences).find(|seed| std::panic::catch_unwind(|| fault_sequence(*seed)).is_err());
     assert_eq!(failed, None, "the failing seed");
 }
