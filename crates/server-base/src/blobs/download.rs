@@ -1,22 +1,19 @@
 //! Serves a file blob over HTTP, with range requests (RFC 9110, section 14) and bounded memory.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use bytes::BytesMut;
+use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::files::{FileBlobs, is_digest};
 
-/// The read buffers of all downloads share this many bytes, within the chunk limits.
-const BUFFERS: usize = 16 << 20;
-const MIN_CHUNK: usize = 16 << 10;
-const MAX_CHUNK: usize = 256 << 10;
+/// Small enough to still be in the CPU cache when TLS encrypts it.
+const CHUNK: u64 = 64 << 10;
 
 /// The response to a GET or HEAD request for a blob. The caller has authorised it.
 pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io::Result<Response> {
@@ -44,7 +41,7 @@ pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io
         }
     };
     let response = response.header(header::CONTENT_LENGTH, range.end - range.start);
-    response.body(stream(file.into_std().await, range, blobs.downloads.clone())).map_err(io::Error::other)
+    response.body(stream(file.into_std().await, range)).map_err(io::Error::other)
 }
 
 /// The bytes that a Range header selects. `None` for anything but one valid range: then the header is ignored.
@@ -59,16 +56,27 @@ fn range(header: &str, size: u64) -> Option<Range<u64>> {
     }
 }
 
-fn stream(file: File, range: Range<u64>, downloads: Arc<()>) -> Body {
-    Body::from_stream(futures_util::stream::try_unfold((file, range), move |(file, range)| {
-        let share = (BUFFERS / Arc::strong_count(&downloads)).clamp(MIN_CHUNK, MAX_CHUNK);
-        let length = (range.end - range.start).min(share as u64);
-        // Allocated here, so that it is freed by the same thread and the blocking threads keep no memory.
-        let mut chunk = BytesMut::zeroed(length as usize);
-        let read = move || {
-            file.read_exact_at(&mut chunk, range.start)?;
-            io::Result::Ok((length > 0).then(|| (chunk.freeze(), (file, range.start + length..range.end))))
-        };
-        async move { tokio::task::spawn_blocking(read).await? }
+fn stream(file: File, range: Range<u64>) -> Body {
+    Body::from_stream(futures_util::stream::try_unfold((file, range), |(file, range)| async move {
+        if range.is_empty() {
+            return io::Result::Ok(None);
+        }
+        // The thread also serves agents, which must not wait for a fast download.
+        tokio::task::yield_now().await;
+        let (file, chunk) = read(file, range.start, (range.end - range.start).min(CHUNK) as usize).await?;
+        let rest = range.start + chunk.len() as u64..range.end;
+        Ok(Some((chunk, (file, rest))))
     }))
+}
+
+/// Reads 1 to `length` bytes: directly if they are in the page cache, otherwise on a blocking thread.
+async fn read(file: File, offset: u64, length: usize) -> io::Result<(File, Vec<u8>)> {
+    let mut chunk = vec![0; length];
+    let cached = preadv2(&file, &mut [IoSliceMut::new(&mut chunk)], offset, ReadWriteFlags::NOWAIT);
+    if let Ok(count @ 1..) = cached {
+        chunk.truncate(count);
+        return Ok((file, chunk));
+    }
+    tokio::task::spawn_blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| (file, chunk)))
+        .await?
 }

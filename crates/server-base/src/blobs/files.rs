@@ -34,8 +34,6 @@ pub struct FileBlobs {
     data_dir: PathBuf,
     /// Held exclusively by garbage collection.
     collecting: Arc<RwLock<()>>,
-    /// Each running download holds a clone, which counts them.
-    pub(super) downloads: Arc<()>,
 }
 
 /// A complete upload. Dropping it deletes the file.
@@ -52,7 +50,7 @@ impl FileBlobs {
     /// Opens the store and discards uploads that a crash interrupted. The caller must own the data directory.
     pub fn open(data_dir: &Path) -> Self {
         let _ = std::fs::remove_dir_all(data_dir.join(UPLOADS));
-        Self { data_dir: data_dir.to_owned(), collecting: Arc::default(), downloads: Arc::default() }
+        Self { data_dir: data_dir.to_owned(), collecting: Arc::default() }
     }
 
     pub(super) fn path(&self, sha256: &str) -> PathBuf {
