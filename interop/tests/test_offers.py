@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import signal
 import subprocess
 
 import peers
@@ -126,3 +127,20 @@ def test_offered_telemetry_destinations_deliver_to_a_collector_by_selector(world
         wait_for(text, lambda text=text: text in output.read_text())
     equal(fleet.agents["go-http"].of("connection_settings"), [], "offers to an agent that the selector omits")
     fleet.roll("assignments rm connection/own --clear")
+
+
+def test_offered_settings_rotate_the_upstream_supervisors_token_and_keep_tls_verification(world: World) -> None:
+    server, config = Muster(world, tls=True), world.folder / "supervisor.yaml"
+    text = peers.SUPERVISOR.format(
+        url=server.url("ws"), token=server.enrolment, name="upstream", collector=BIN / "collector", storage=world.folder / "storage",
+        tls=f"ca_file: {server.ca}", args='["--set=service.telemetry.metrics.level=none"]',
+    )
+    config.write_text(text.replace("capabilities:", "capabilities:\n  accepts_opamp_connection_settings: true"))
+    supervisor = world.start("supervisor", [BIN / "opampsupervisor", "--config", config], stop=signal.SIGINT)
+    server.until("upstream", "connected", lambda agent: agent["state"] == "connected", 60)
+    server.api("POST", "/api/v1/tokens/1/rotate")
+    wait_for("the rotation", lambda: server.api("GET", "/api/v1/token-rotations")["items"][0]["moved"] == 1)
+    other = Muster(world, "other", tls=True)
+    server.api("PUT", "/api/v1/connections/move", {"opamp": {"endpoint": other.url("ws")}})
+    server.api("POST", "/api/v1/assignments", {"config": "connection/move", "selector": "", "batch_percent": 100})
+    supervisor.line("certificate signed by unknown authority")

@@ -77,6 +77,9 @@ impl App {
             agent_expiry: config.agent_expiry,
             rollout_patience: config.rollout_patience,
             blobs: server_base::blobs::files::FileBlobs::open(&config.data_dir),
+            server_ca: std::fs::read_to_string(config.ca_file())
+                .ok()
+                .filter(|_| config.tls == TlsChoice::Own),
             public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;

@@ -89,7 +89,7 @@ impl Configs {
         store: Store,
         sealer: Sealer,
         hub: Arc<Hub>,
-        tls: bool,
+        settings: &crate::Settings,
     ) -> Result<Self, StoreError> {
         let plan = Plan::load(&store, sealer).await?;
         let rejections = Rejections::load(&store).await?;
@@ -102,7 +102,7 @@ impl Configs {
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
-            offers: offers::Common::new(tls),
+            offers: offers::Common::new(settings.public_tls, settings.server_ca.clone()),
             wake: Notify::new(),
         })
     }

@@ -55,6 +55,8 @@ pub struct Settings {
     pub blobs: FileBlobs,
     /// Whether agents reach the server over TLS.
     pub public_tls: bool,
+    /// The server's own CA in PEM, if it issued the server's certificate.
+    pub server_ca: Option<String>,
 }
 
 /// The fleet's state in one server process. Clones share it.
@@ -84,7 +86,7 @@ impl Runtime {
         let counts = store.agent_counts().await?;
         let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
         let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
-        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), settings.public_tls).await?);
+        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), &settings).await?);
         let endpoint = Endpoint {
             store: store.clone(),
             credentials: credentials.clone(),

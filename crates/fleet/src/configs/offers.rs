@@ -97,13 +97,14 @@ enum Outcome {
 pub(super) struct Common {
     /// Whether the server's public address uses TLS.
     tls: bool,
+    server_ca: Option<String>,
     connections: shared::Shared<ConnectionOffer>,
     packages: shared::Shared<PackagesOffer>,
 }
 
 impl Common {
-    pub(super) fn new(tls: bool) -> Self {
-        Self { tls, ..Self::default() }
+    pub(super) fn new(tls: bool, server_ca: Option<String>) -> Self {
+        Self { tls, server_ca, ..Self::default() }
     }
 }
 

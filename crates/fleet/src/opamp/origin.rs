@@ -12,7 +12,7 @@ use crate::OPAMP_PATH;
 pub(crate) struct Origin {
     host: Box<str>,
     /// Whether a proxy received the request over TLS.
-    forwarded_tls: bool,
+    pub(crate) forwarded_tls: bool,
     pub(crate) authorization: Option<Box<str>>,
 }
 

@@ -287,8 +287,11 @@ impl<T: Hashed> Slot<T> {
         }
     }
 
-    pub(super) fn was_sent(&self) -> bool {
-        self.offering.as_ref().is_some_and(|offering| offering.sent_at.is_some())
+    pub(super) fn was_just_sent(&self, now: Moment) -> bool {
+        self.offering
+            .as_ref()
+            .and_then(|offering| offering.sent_at)
+            .is_some_and(|at| now.since(at) < FIRST_PAUSE)
     }
 
     /// The offer, if it is due. Unless the agent `reports` a status, sending settles it for this session.

@@ -134,14 +134,14 @@ fn otel_13_an_agent_without_a_status_gets_settings_once_and_does_not_reconnect_i
     let mut first = connect(Transport::WebSocket, &bits);
     first.offer_connection_settings(Some(settings()));
     assert!(poll(&mut first, 0).unwrap().connection_settings.unwrap().opamp.is_some());
-    assert_eq!((poll(&mut first, 600), first.poll_timeout()), (None, None));
-    let mut second = connect(Transport::WebSocket, &bits);
-    second.carry_in(Moment(600_000), first.carry_out().unwrap());
-    second.offer_connection_settings(Some(settings()));
-    assert_eq!(
-        classes(&poll(&mut second, 600).unwrap().connection_settings.unwrap()),
-        [false, true, false, false, false]
-    );
+    for (second, repeats_opamp) in [(1, false), (600, true)] {
+        let mut next = connect(Transport::WebSocket, &bits);
+        next.carry_in(Moment(second * 1000), first.carry_out().unwrap());
+        next.offer_connection_settings(Some(settings()));
+        let offer = poll(&mut next, second).unwrap().connection_settings.unwrap();
+        assert_eq!(classes(&offer), [repeats_opamp, true, false, false, false]);
+        assert_eq!((poll(&mut next, second + 600), next.poll_timeout()), (None, None));
+    }
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl Status {
 
 /// Gives the session the agent's connection settings.
 pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Common) {
-    let offer = compose(agent, offers, plan, common.tls).map(ConnectionOffer::new);
+    let offer = compose(agent, offers, plan, common).map(ConnectionOffer::new);
     if agent.read(|session| session.offered_connection_settings().map(|(offer, _)| offer) != offer.as_ref()) {
         agent.offer_connection_settings(offer.map(|offer| common.connections.intern(offer)));
     }
@@ -108,7 +108,7 @@ fn compose(
     agent: &LiveAgent,
     offers: &Offers,
     plan: &Plan,
-    tls: bool,
+    common: &Common,
 ) -> Option<wire::ConnectionSettingsOffers> {
     let capabilities = agent.read(|session| session.capabilities());
     let profiles =
@@ -137,7 +137,11 @@ fn compose(
         credential = OfferedCredential::default();
     }
     if let Some(opamp) = &mut settings.opamp {
-        complete(opamp, credential, agent, tls);
+        complete(opamp, credential, agent, common.tls);
+        if !capabilities.has(Bit::ReportsConnectionSettingsStatus) {
+            let is_direct = !agent.principal().origin.forwarded_tls;
+            keep_verification(opamp, common.server_ca.as_deref().filter(|_| is_direct));
+        }
     }
     Some(settings)
 }
@@ -175,5 +179,19 @@ fn complete(
         let headers = &mut opamp.headers.get_or_insert_default().headers;
         headers.retain(|header| !is_authorization(header));
         headers.push(wire::Header { key: "Authorization".into(), value });
+    }
+}
+
+/// The upstream supervisor, which reports no status, stops verifying the server after an offer without `certificate`. It
+/// ignores `tls` and trusts `certificate.ca_cert`, or the system's CAs if that is empty.
+fn keep_verification(opamp: &mut wire::OpAmpConnectionSettings, server_ca: Option<&str>) {
+    let is_plain = ["ws:", "http:"].iter().any(|scheme| opamp.destination_endpoint.starts_with(scheme));
+    if is_plain || opamp.tls.as_ref().is_some_and(|tls| tls.insecure_skip_verify) {
+        return;
+    }
+    let assigned = opamp.tls.as_ref().map(|tls| tls.ca_pem_contents.as_str()).filter(|pem| !pem.is_empty());
+    let certificate = opamp.certificate.get_or_insert_default();
+    if let Some(ca) = assigned.or(server_ca) {
+        certificate.ca_cert = [&certificate.ca_cert[..], ca.as_bytes()].join(&b'\n').into();
     }
 }

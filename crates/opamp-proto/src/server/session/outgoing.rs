@@ -186,14 +186,16 @@ impl ServerSession {
         let reports = capabilities.has(Bit::ReportsConnectionSettingsStatus);
         let waits = reports && self.awaits(Part::ConnectionSettingsStatus, now, settings);
         let slot = &mut self.outgoing().connection;
-        if !reports && slot.was_sent() {
+        let allowed = settings.capabilities.has(ServerBit::OffersConnectionSettings)
+            && slot.offered().is_some_and(|(offer, _)| offer.applies_to(capabilities));
+        if !reports && slot.was_just_sent(now) {
             // Agents reconnect to try OpAMP settings. Without a status, sending them in each session would never end.
             let bits = capabilities.bits() & !(Bit::AcceptsOpAmpConnectionSettings as u64);
             capabilities = AgentCapabilities::from_bits(bits);
         }
-        let allowed = settings.capabilities.has(ServerBit::OffersConnectionSettings)
-            && slot.offered().is_some_and(|(offer, _)| offer.applies_to(capabilities));
-        slot.poll(now, allowed && !waits, reports).map(|offer| offer.encoded_for(capabilities))
+        slot.poll(now, allowed && !waits, reports)
+            .filter(|offer| offer.applies_to(capabilities))
+            .map(|offer| offer.encoded_for(capabilities))
     }
 
     fn due_packages(&mut self, now: Moment, settings: &SessionSettings) -> Option<Bytes> {
