@@ -47,7 +47,7 @@ class Fleet:
         env = {"MUSTER_URL": self.server.ready["console"], "MUSTER_TOKEN": self.server.token, "MUSTER_FINGERPRINT": self.fingerprint}
         done = subprocess.run(command, cwd=self.world.folder, env={**os.environ, **env}, capture_output=True, text=True, timeout=120)
         equal(done.returncode, code, f"exit code of {command}: {done.stdout}{done.stderr}")
-        return done.stdout
+        return done.stderr if code else done.stdout
 
     def cli(self, line: str, code: int = 0) -> str:
         return self.run(str(binary()), *line.split(), code=code)
@@ -73,6 +73,8 @@ def test_offered_packages_are_installed_upgraded_rolled_back_and_removed(world: 
         # Our client refuses the last one for its signature, the Go agent for its content.
         wrong = "--signature 1.0.minisig" if version == "3.0" else ""
         fleet.cli(f"packages upload tool {version} {version} --platform linux/{os.uname().machine} {wrong}")
+    (world.folder / "large").write_bytes(bytes(30_000_000))
+    check("OS/ARCH" in fleet.cli("packages upload tool 4 large --platform linux", code=2), "the reason for an early refusal")
     files = [world.folder / name / "tool/current/tool" for name in fleet.agents]
 
     def installed(version: str) -> None:

@@ -32,8 +32,17 @@ impl Client {
         let PackageUpload { platform, r#type, signature, sha256 } = upload;
         let query = [("platform", platform), ("type", r#type), ("signature", signature), ("sha256", sha256)];
         let path = with_query(&path(name, Some(version)), &query);
-        let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
-        self.read(&path, request.body(file)).await
+        let request = || self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
+        let result = self.read(&path, request().body(file)).await;
+        if !matches!(result, Err(ClientError::Unreachable { .. })) {
+            return result;
+        }
+        // A server that refuses an upload early closes the connection, and its response can get lost. The same request
+        // with an empty file stores nothing and gets that response again.
+        match self.read(&path, request().timeout(std::time::Duration::from_secs(10))).await {
+            Err(ClientError::Problem(problem)) if problem.field.as_deref() == Some("file") => result,
+            refusal => refusal,
+        }
     }
 
     /// `DELETE /packages/{name}`, or one version of it.

@@ -56,7 +56,7 @@ async fn upload(
     caller: Caller,
     PathParts((name, version)): PathParts<(String, String)>,
     parameters: Parameters,
-    body: axum::body::Body,
+    request: axum::extract::Request,
 ) -> Result<Json<Package>, ApiError> {
     caller.require(Role::Operator)?;
     let parameters = parameters.only(&["platform", "type", "signature", "sha256"])?;
@@ -79,9 +79,9 @@ async fn upload(
     let signature = parameters.parse("signature", "at most 4096 bytes, in base64", |text| {
         BASE64_STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= MAX_SIGNATURE_BYTES)
     })?;
-    let upload = context.blobs.receive(body, MAX_PACKAGE_BYTES).await?;
+    let upload = context.blobs.receive(request, MAX_PACKAGE_BYTES).await?;
     if upload.size == 0 {
-        return Err(ApiError::unprocessable(None, "the package file is empty"));
+        return Err(ApiError::unprocessable(Some("file".to_owned()), "the package file is empty"));
     }
     if parameters.get("sha256").is_some_and(|expected| !expected.eq_ignore_ascii_case(&upload.sha256)) {
         return Err(ApiError::parameter(

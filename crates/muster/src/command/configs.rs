@@ -165,6 +165,9 @@ async fn diff(args: ConfigsDiff, global: &Global) -> Result<(), Failure> {
 
 /// Says that there is no such configuration, where a list that is empty would only hide it.
 pub(super) async fn known_config(client: &Client, name: &str) -> Result<(), Failure> {
+    if let Some(package) = name.strip_prefix(model::assignment::slot::PACKAGE_PREFIX) {
+        return Ok(client.package(package).await.map(drop)?);
+    }
     Ok(client.config(name).await.map(drop)?)
 }
 

@@ -127,23 +127,25 @@ fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
     let root = read.root.filter(|root| read.second.is_none() && !root.entries().is_empty());
     let root =
         root.ok_or_else(|| invalid("expected one YAML or JSON document with a map of settings".into()))?;
-    serde_json::from_value(to_json("", &root)).map_err(|error| invalid(error.to_string()))
+    serde_json::from_value(to_json("", &root).map_err(invalid)?).map_err(|error| invalid(error.to_string()))
 }
 
 /// Scalars are strings, so that `min_version: 1.3` needs no quotes, except in the few fields of another type.
-fn to_json(key: &str, node: &Node) -> Value {
+fn to_json(key: &str, node: &Node) -> Result<Value, String> {
+    let expected = |what: &str| format!("line {}: {key} needs {what}", node.place.line);
     match &node.value {
-        tree::Value::Map(entries) => {
-            entries.iter().map(|entry| (entry.key.clone(), to_json(&entry.key, &entry.value))).collect()
-        }
-        tree::Value::List(items) => items.iter().map(|item| to_json("", item)).collect(),
+        tree::Value::Map(entries) => entries
+            .iter()
+            .map(|entry| to_json(&entry.key, &entry.value).map(|value| (entry.key.clone(), value)))
+            .collect(),
+        tree::Value::List(items) => items.iter().map(|item| to_json(key, item)).collect(),
         tree::Value::Scalar(scalar) => match (key, scalar.meaning()) {
-            (_, Meaning::Null) => Value::Null,
-            ("heartbeat_interval_seconds", Meaning::Int(seconds)) => {
-                u64::try_from(seconds).unwrap_or(u64::MAX).into()
+            (_, Meaning::Null) => Err(expected("a value")),
+            ("heartbeat_interval_seconds", _) => {
+                scalar.text.parse::<u64>().map(Value::from).map_err(|_| expected("a whole number"))
             }
-            ("include_system_ca_certs" | "insecure_skip_verify", Meaning::Bool(value)) => value.into(),
-            _ => scalar.text.clone().into(),
+            ("include_system_ca_certs" | "insecure_skip_verify", Meaning::Bool(value)) => Ok(value.into()),
+            _ => Ok(scalar.text.clone().into()),
         },
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Fa
         let pause =
             one.pause.as_ref().map(|pause| format!("\n  {}", rollout::pause_text(pause))).unwrap_or_default();
         let selector = reach::selector_text(&one.selector);
-        format!("assignment/{} ({selector}) is {}: {}{pause}", one.id, one.state, rollout::progress(one))
+        format!("assignment/{} for {selector} is {}: {}{pause}", one.id, one.state, rollout::progress(one))
     };
     let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();
     Ok(if lines.is_empty() { "Not assigned to any agents.".to_owned() } else { lines.join("\n") })

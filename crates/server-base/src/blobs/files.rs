@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header;
 use futures_util::StreamExt;
 use sha2::{Digest, Sha256};
 use store::Store;
@@ -58,16 +59,20 @@ impl FileBlobs {
     }
 
     /// Streams a request body of at most `limit` bytes to disk.
-    pub async fn receive(&self, body: Body, limit: u64) -> Result<Upload, ApiError> {
+    pub async fn receive(&self, request: Request, limit: u64) -> Result<Upload, ApiError> {
         let too_large = || ApiError::too_large(usize::try_from(limit).unwrap_or(usize::MAX));
-        if axum::body::HttpBody::size_hint(&body).lower() > limit {
+        let declared = request
+            .headers()
+            .get(header::CONTENT_LENGTH)
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        if declared.is_some_and(|length| length > limit) {
             return Err(too_large());
         }
         let uploads = self.data_dir.join(UPLOADS);
         fs::create_dir_all(&uploads).await.map_err(disk_error)?;
         let (file, path) = NamedTempFile::new_in(uploads).map_err(disk_error)?.into_parts();
         let mut file = BufWriter::with_capacity(256 * 1024, fs::File::from_std(file));
-        let (mut chunks, mut digest, mut size) = (body.into_data_stream(), Sha256::new(), 0);
+        let (mut chunks, mut digest, mut size) = (request.into_body().into_data_stream(), Sha256::new(), 0);
         let stalled = |_| ApiError::malformed("the upload stalled for 60 s; nothing was stored");
         while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(stalled)? {
             let chunk =
