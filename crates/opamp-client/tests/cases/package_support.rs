@@ -41,7 +41,8 @@ impl Installer {
         let (client, _) = builder.accept_packages(packages).start().await.unwrap();
         let mut peer = opamp.accept().await;
         peer.upgrade().await;
-        let initial = acknowledge(&mut peer).await.package_statuses.unwrap();
+        let initial = peer.message().await.package_statuses.unwrap();
+        peer.push(&wire::ServerToAgent { capabilities: 0x7f, ..Default::default() }).await;
         Self { files: FakeServer::plain().await, opamp, peer, initial, client }
     }
 

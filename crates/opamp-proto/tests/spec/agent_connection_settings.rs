@@ -216,3 +216,73 @@ fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certifica
     agent.input(Input::Connected);
     assert_eq!(reports(&agent.receive(&answer())), []);
 }
+
+/// A driver whose network accepts every endpoint except those named "bad".
+struct Simulation {
+    agent: Agent,
+    disk: ConnectionState,
+    preparing: Option<Box<Offers>>,
+    endpoint: String,
+}
+
+impl Simulation {
+    fn boot(disk: ConnectionState) -> Self {
+        let mut this = Self { agent: resumed(disk.clone()), disk, preparing: None, endpoint: String::new() };
+        this.dial(this.disk.accepted.clone());
+        this.agent.input(Input::Start);
+        this.perform();
+        this
+    }
+
+    fn dial(&mut self, settings: Offers) {
+        self.endpoint = settings.opamp.unwrap_or_else(|| opamp("ws://old")).destination_endpoint;
+        self.agent.transport =
+            if self.endpoint.starts_with("ws") { Transport::WebSocket } else { Transport::Http };
+    }
+
+    fn perform(&mut self) {
+        for action in self.agent.actions() {
+            match action {
+                Action::PersistConnection(state) => self.disk = *state,
+                Action::PrepareSettings(candidate) => assert_eq!(self.preparing.replace(candidate), None),
+                Action::UseCandidateSettings => self.dial(self.disk.candidate.clone().unwrap()),
+                Action::UseAcceptedSettings => self.dial(self.disk.accepted.clone()),
+                _ => {}
+            }
+            assert!(!self.disk.accepted.hash.ends_with(b"bad"), "committed without a connection");
+        }
+    }
+
+    /// Events below 4 are those of a healthy network.
+    fn step(&mut self, event: usize) {
+        let agent = &mut self.agent;
+        match event {
+            0 => {
+                if let Some(candidate) = self.preparing.take() {
+                    agent.session.command(agent.now, Command::SettingsPrepared(Ok(candidate)));
+                }
+            }
+            1 => drop(agent.advance(secs(5))),
+            2 => drop(agent.input(Input::Connected)),
+            4 => drop(agent.fail(broken())),
+            5 => *self = Self::boot(self.disk.clone()),
+            _ if self.endpoint.ends_with("bad") => drop(agent.fail(status(401, None))),
+            3 => drop(agent.receive(&answer())),
+            _ => {
+                drop(push(agent, move_to(["ws://good", "http://good", "ws://bad", "http://bad"][event - 6])))
+            }
+        }
+        self.perform();
+    }
+}
+
+#[test]
+fn no_order_of_offers_outages_and_crashes_locks_the_agent_out() {
+    for seed in 0..200 {
+        let (mut rng, mut simulation) =
+            (fastrand::Rng::with_seed(seed), Simulation::boot(ConnectionState::default()));
+        (0..100).for_each(|_| simulation.step(rng.usize(..10)));
+        (0..400).for_each(|turn| simulation.step(turn % 4));
+        assert!(simulation.agent.session.is_online() && simulation.disk.candidate.is_none(), "seed {seed}");
+    }
+}
