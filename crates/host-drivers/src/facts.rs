@@ -40,6 +40,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         public_ips: public,
         private_ips: private,
         virtualization: virtualization(),
+        ingress: true,
     }
 }
 

@@ -5,6 +5,7 @@
 //! Mesh peers, ingress routes for names, certificates and ACME have their places; hosts that do not know them yet leave
 //! them alone.
 
+mod ingress;
 mod net;
 mod overrides;
 mod registry;
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use ingress::{Acme, AcmeOrder, Domain, HttpRoute, Ingress};
 pub use net::{
     Action, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule, Network, Peer,
     PortRange, Protocol, RecordType, Route, RouteKind, Upstream, Where,
@@ -81,6 +83,9 @@ pub struct DesiredState {
     /// Ports and names that traffic comes in by.
     #[serde(default)]
     pub routes: Vec<Route>,
+    /// HTTP routes by domain; only on ingress hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ingress: Option<Ingress>,
     /// Certificates for routes.
     #[serde(default)]
     pub certificates: Vec<Certificate>,
@@ -112,6 +117,7 @@ impl DesiredState {
             files: Vec::new(),
             replicas: Vec::new(),
             routes: Vec::new(),
+            ingress: None,
             certificates: Vec::new(),
             registry: Registry::default(),
             gc: Gc::default(),

@@ -1,6 +1,7 @@
 //! What the two sides say, as types: [`ToServer`] is what a host sends, [`ToAgent`] what the control plane sends.
 
 mod fault;
+mod ingress;
 mod logs;
 mod metrics;
 mod session;
@@ -9,6 +10,7 @@ mod state;
 use serde_json::value::{RawValue, to_raw_value};
 
 pub use fault::{CloseCode, ErrorCode, ErrorMessage};
+pub use ingress::{CertFailed, CertFailure, CertIssued, IngressStatus, ServiceTraffic};
 pub use logs::{
     Direction, EndReason, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, LogLine, LogLines,
     LogStream, LogsAck, LogsCancel, LogsEnded, LogsQuery, LogsResult, LogsSubscribe, LogsUnsubscribe,
@@ -71,6 +73,12 @@ messages! {
         StateApplied(Box<StateApplied>) = "state_applied",
         /// How replicas stand, when that changed.
         ReplicaStatus(ReplicaStatus) = "replica_status",
+        /// The primary ingress host obtained a certificate (REQ-10).
+        CertIssued(CertIssued) = "cert_issued",
+        /// It could not obtain one.
+        CertFailed(CertFailed) = "cert_failed",
+        /// Which replicas the host's proxy uses.
+        IngressStatus(IngressStatus) = "ingress_status",
         /// Lines that were asked for (REQ-3).
         LogsResult(LogsResult) = "logs_result",
         /// Lines of a subscription (REQ-3).

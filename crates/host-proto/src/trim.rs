@@ -27,6 +27,10 @@ impl Trim for ToServer {
             Self::TokenRotated(rotated) => rotated.trim(),
             Self::StateApplied(applied) => applied.trim(),
             Self::ReplicaStatus(status) => status.trim(),
+            // Rejected as a whole when it is too large.
+            Self::CertIssued(_) => {}
+            Self::CertFailed(failed) => failed.trim(),
+            Self::IngressStatus(status) => status.trim(),
             Self::LogsResult(result) => result.trim(),
             Self::LogLines(lines) => lines.trim(),
             Self::LogsEnded(ended) => ended.trim(),

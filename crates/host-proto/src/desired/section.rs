@@ -115,6 +115,7 @@ impl DesiredState {
             Section::Replicas => {
                 serde_json::to_vec(&(&self.replicas, &self.fenced_replica_ids, &self.registry))?
             }
+            Section::Routes if self.ingress.is_some() => serde_json::to_vec(&(&self.routes, &self.ingress))?,
             Section::Routes => serde_json::to_vec(&self.routes)?,
             Section::Certificates => serde_json::to_vec(&self.certificates)?,
             Section::Dns => serde_json::to_vec(&self.dns)?,

@@ -21,6 +21,9 @@ pub struct Metrics {
     pub agent: AgentMetrics,
     /// Running replicas.
     pub replicas: Vec<ReplicaMetrics>,
+    /// Requests that the ingress proxy handled, by service.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ingress: Vec<super::ServiceTraffic>,
     /// So many messages like this were dropped before (R24).
     pub dropped_before: u64,
 }

@@ -129,6 +129,9 @@ pub struct Facts {
     pub private_ips: Vec<IpAddr>,
     /// What it runs in: `none`, `kvm`, `lxc`…
     pub virtualization: String,
+    /// Whether the agent can be an ingress host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
 }
 
 /// A file system.

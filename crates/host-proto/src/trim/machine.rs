@@ -22,6 +22,7 @@ impl Trim for Facts {
             public_ips,
             private_ips,
             virtualization,
+            ingress: _,
         } = self;
         [kernel, arch, virtualization].into_iter().for_each(|text| line(text, WORD));
         [hostname, os_release].into_iter().for_each(|text| line(text, NAME));
@@ -71,11 +72,12 @@ impl Trim for WireGuardFacts {
 
 impl Trim for Metrics {
     fn trim(&mut self) {
-        let Self { seq: _, at, host, engine, agent: _, replicas, dropped_before: _ } = self;
+        let Self { seq: _, at, host, engine, agent: _, replicas, ingress, dropped_before: _ } = self;
         line(at, WORD);
         host.trim();
         engine.trim();
         list(replicas, MAX_REPLICAS);
+        super::shorten(ingress, MAX_REPLICAS);
     }
 }
 

@@ -1,0 +1,123 @@
+//! The HTTP ingress of a desired state: listeners, routes by domain, and certificate orders.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::Upstream;
+use crate::id::{CertificateId, ServiceId};
+use crate::secret::Secret;
+
+/// What an ingress host serves. Its certificates are in [`super::DesiredState::certificates`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ingress {
+    /// Port for plain HTTP.
+    pub http_port: u16,
+    /// Port for HTTPS.
+    pub https_port: u16,
+    /// Whether requests are logged on the host.
+    pub access_log: bool,
+    /// CIDR ranges whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted.
+    pub trusted_proxies: Vec<String>,
+    /// Thumbprint of the ACME account key, which is all that a host needs to answer HTTP-01 challenges.
+    pub acme_thumbprint: String,
+    /// The routes.
+    pub routes: Vec<HttpRoute>,
+    /// Certificates to obtain. Only the primary ingress host gets this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme: Option<Acme>,
+}
+
+/// A domain and the replicas that serve it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpRoute {
+    /// What is matched and how it is proxied.
+    pub domain: Domain,
+    /// The service that requests are counted for.
+    pub service_id: ServiceId,
+    /// `project/service`, for the access log.
+    pub service: String,
+    /// The backends.
+    pub upstreams: Vec<Upstream>,
+}
+
+/// A host name and path prefix of a service, with its proxy options.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Domain {
+    /// Lower-case DNS name. A leading `*.` matches one label.
+    pub name: String,
+    /// Path prefix without a trailing slash; empty for all paths.
+    pub path: String,
+    /// Container port.
+    pub port: u16,
+    /// Whether it gets a certificate and HTTP redirects to HTTPS.
+    pub https: bool,
+    /// Whether the container speaks cleartext HTTP/2, as gRPC servers do.
+    pub h2c: bool,
+    /// Whether the prefix is removed from forwarded requests.
+    pub strip_path: bool,
+    /// Longest wait for response headers after the last byte of the request.
+    pub timeout_ms: u64,
+    /// Largest request body; 0 for no limit.
+    pub max_body_bytes: u64,
+}
+
+impl Default for Domain {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            path: String::new(),
+            port: 80,
+            https: true,
+            h2c: false,
+            strip_path: false,
+            timeout_ms: 60_000,
+            max_body_bytes: 1 << 30,
+        }
+    }
+}
+
+impl Domain {
+    /// What must be unique among all domains.
+    pub fn key(&self) -> (&str, &str) {
+        (&self.name, &self.path)
+    }
+}
+
+impl fmt::Display for Domain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.name, self.path)
+    }
+}
+
+/// The ACME account and its open orders.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Acme {
+    /// The CA's directory URL.
+    pub directory_url: String,
+    /// Root certificates for that URL; the host's own when empty.
+    pub ca_pem: String,
+    /// Contact address; may be empty.
+    pub email: String,
+    /// The account's P-256 key in PKCS #8 PEM.
+    pub account_key_pem: Secret,
+    /// Port on which a name must reach an ingress host before the CA is contacted; no check when absent.
+    pub check_port: Option<u16>,
+    /// Addresses of the ingress hosts, for error messages.
+    pub addresses: Vec<IpAddr>,
+    /// Each is attempted once. The server acknowledges a result by removing its order.
+    pub orders: Vec<AcmeOrder>,
+}
+
+/// One attempt to obtain a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcmeOrder {
+    /// Identifies the attempt and the resulting certificate.
+    pub cert_id: CertificateId,
+    /// The DNS name.
+    pub name: String,
+}

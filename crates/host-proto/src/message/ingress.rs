@@ -1,0 +1,93 @@
+//! What ingress hosts report: results of certificate orders (REQ-10), backends in use and request counters.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{CertificateId, ReplicaId, ServiceId};
+use crate::secret::Secret;
+use crate::trim::{Trim, line};
+
+/// Most backends in one [`IngressStatus`].
+const MAX_BACKENDS: usize = 100_000;
+/// Longest failure message, in characters.
+const MAX_REASON: usize = 1_000;
+
+/// An order succeeded. The server reads names and validity from the certificate itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertIssued {
+    /// The order.
+    pub cert_id: CertificateId,
+    /// The certificate, then its intermediates.
+    pub chain_pem: String,
+    /// Its private key.
+    pub key_pem: Secret,
+}
+
+/// An order failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertFailed {
+    /// The order.
+    pub cert_id: CertificateId,
+    /// Decides the backoff.
+    pub code: CertFailure,
+    /// Cause and fix, for operators.
+    pub message: String,
+    /// The CA's `Retry-After`; 0 without one.
+    #[serde(default)]
+    pub retry_after_ms: u64,
+}
+
+/// Why an order failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CertFailure {
+    /// The name does not resolve to an ingress host. The CA was not contacted.
+    DnsMismatch,
+    /// The name's HTTP port does not answer. The CA was not contacted.
+    Unreachable,
+    /// A rate limit of the CA was reached.
+    RateLimited,
+    /// Any other failure.
+    #[serde(other)]
+    CaError,
+}
+
+/// Sent on connect and on change. The server does not stop a draining replica that is listed.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IngressStatus {
+    /// Replicas that the proxy routes to or still has requests in flight to.
+    pub backends: BTreeSet<ReplicaId>,
+}
+
+/// Requests for one service since a host's proxy started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceTraffic {
+    /// The service.
+    pub service_id: ServiceId,
+    /// Finished requests.
+    pub requests: u64,
+    /// Responses with status 4xx, and requests that the client abandoned.
+    pub client_errors: u64,
+    /// Responses with status 5xx.
+    pub errors: u64,
+    /// Bytes of response bodies.
+    pub bytes_out: u64,
+    /// Sum of request durations.
+    pub duration_us: u64,
+}
+
+impl Trim for CertFailed {
+    fn trim(&mut self) {
+        line(&mut self.message, MAX_REASON);
+    }
+}
+
+impl Trim for IngressStatus {
+    fn trim(&mut self) {
+        while self.backends.len() > MAX_BACKENDS {
+            self.backends.pop_last();
+        }
+    }
+}

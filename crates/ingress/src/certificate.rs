@@ -1,0 +1,105 @@
+//! Loads and validates PEM certificate chains. The server uses the proxy's loader, so what it accepts can be served.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use x509_parser::extensions::GeneralName;
+
+/// Largest chain or key, in bytes of PEM.
+pub const MAX_PEM: usize = 64 * 1024;
+/// Tolerated difference between the CA's clock and ours, in seconds.
+const CLOCK_SKEW: i64 = 300;
+
+/// A validated certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Validated {
+    /// The certificates alone, without any key or text that the input also held.
+    pub chain_pem: String,
+    /// DNS names, in lower case.
+    pub names: Vec<String>,
+    /// The issuer's distinguished name.
+    pub issuer: String,
+    /// Start of validity, in Unix seconds.
+    pub not_before: i64,
+    /// End of validity, in Unix seconds.
+    pub not_after: i64,
+}
+
+/// Checks that a chain and key can serve TLS at `now` (Unix seconds). Trust in the issuer is not checked.
+///
+/// # Errors
+/// A message that says what is wrong. It never quotes the key.
+pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, String> {
+    let chain = load(chain_pem, key_pem)?.cert;
+    let parsed = chain.iter().map(|der| x509_parser::parse_x509_certificate(der).map(|(_, it)| it));
+    let parsed: Vec<_> = parsed.collect::<Result<_, _>>().map_err(|error| format!("invalid certificate: {error}"))?;
+    let leaf = parsed.first().ok_or("the chain is empty")?;
+    let (from, until) = (leaf.validity().not_before, leaf.validity().not_after);
+    if until.timestamp() <= now {
+        return Err(format!("the certificate expired on {until}"));
+    }
+    if from.timestamp() > now + CLOCK_SKEW {
+        return Err(format!("the certificate is not valid before {from}"));
+    }
+    if leaf.extended_key_usage().ok().flatten().is_some_and(|it| !it.value.server_auth && !it.value.any) {
+        return Err("the certificate is not for TLS servers: its extended key usage lacks serverAuth".to_owned());
+    }
+    let alternatives = leaf.subject_alternative_name().ok().flatten();
+    let dns_name = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) if name.bytes().all(|it| it.is_ascii_graphic()) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    };
+    let names: Vec<_> = alternatives.iter().flat_map(|it| &it.value.general_names).filter_map(dns_name).collect();
+    if names.is_empty() {
+        return Err("the certificate has no DNS name in its subjectAltName".to_owned());
+    }
+    let mut issuer = leaf.issuer().to_string();
+    host_proto::trim::line(&mut issuer, 200);
+    let chain_pem = chain.iter().map(to_pem).collect();
+    Ok(Validated { chain_pem, names, issuer, not_before: from.timestamp(), not_after: until.timestamp() })
+}
+
+/// Parses CA certificates.
+///
+/// # Errors
+/// When the text has no certificate, or an invalid one.
+pub fn roots(pem: &str) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for root in certificates(pem)? {
+        roots.add(root).map_err(|error| format!("invalid CA certificate: {error}"))?;
+    }
+    Ok(roots)
+}
+
+pub(crate) fn load(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, String> {
+    let chain = certificates(chain_pem)?;
+    let key = PrivateKeyDer::from_pem_slice(bounded(key_pem)?)
+        .map_err(|_| "no private key found; expected an unencrypted key in PEM format")?;
+    CertifiedKey::from_der(chain, key, &crate::provider()).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => "the private key does not match the first certificate of the chain".to_owned(),
+        error => format!("unusable certificate or key: {error}"),
+    })
+}
+
+fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    match CertificateDer::pem_slice_iter(bounded(pem)?).collect::<Result<Vec<_>, _>>() {
+        Ok(chain) if chain.is_empty() => Err("no certificate found; expected PEM format".to_owned()),
+        Ok(chain) => Ok(chain),
+        Err(_) => Err("the certificate's PEM encoding is truncated or corrupt".to_owned()),
+    }
+}
+
+fn bounded(pem: &str) -> Result<&[u8], String> {
+    if pem.len() > MAX_PEM {
+        return Err(format!("the PEM data is larger than {} KiB", MAX_PEM / 1024));
+    }
+    Ok(pem.trim_start_matches('\u{feff}').as_bytes())
+}
+
+fn to_pem(der: &CertificateDer<'_>) -> String {
+    let lines: Vec<_> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
+    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+}

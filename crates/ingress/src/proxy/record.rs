@@ -1,0 +1,129 @@
+//! Accounting. A request's [`Record`] travels with the response body, and is counted and logged when it is dropped.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use bytes::Bytes;
+use host_proto::id::ServiceId;
+use host_proto::message::ServiceTraffic;
+use http::Response;
+use http_body_util::{Either, Full};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use super::access_log::Entry;
+use super::backend::Lease;
+use super::client::Client;
+use crate::BoxError;
+
+/// Logged when the client leaves before the response, as nginx does.
+const CLIENT_CLOSED: u16 = 499;
+
+/// A service's counters, sharded by worker.
+#[derive(Clone)]
+pub(super) struct Counters(Vec<Arc<Shard>>);
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard {
+    requests: AtomicU64,
+    client_errors: AtomicU64,
+    errors: AtomicU64,
+    bytes_out: AtomicU64,
+    duration_us: AtomicU64,
+}
+
+impl Counters {
+    pub(super) fn new(workers: usize) -> Self {
+        Self((0..workers).map(|_| Arc::default()).collect())
+    }
+
+    pub(super) fn total(&self, service: &ServiceId) -> ServiceTraffic {
+        let sum = |field: fn(&Shard) -> &AtomicU64| self.0.iter().map(|shard| field(shard).load(Relaxed)).sum();
+        ServiceTraffic {
+            service_id: service.clone(),
+            requests: sum(|it| &it.requests),
+            client_errors: sum(|it| &it.client_errors),
+            errors: sum(|it| &it.errors),
+            bytes_out: sum(|it| &it.bytes_out),
+            duration_us: sum(|it| &it.duration_us),
+        }
+    }
+}
+
+pub(super) struct Record {
+    pub(super) client: Arc<Client>,
+    pub(super) started: Instant,
+    pub(super) log: Option<Box<Entry>>,
+    pub(super) lease: Option<Lease>,
+    counters: Option<Arc<Shard>>,
+    status: u16,
+    bytes: u64,
+}
+
+impl Record {
+    pub(super) fn new(client: &Arc<Client>, log: Option<Box<Entry>>) -> Self {
+        client.started.fetch_add(1, Relaxed);
+        Self { client: client.clone(), started: Instant::now(), log, lease: None, counters: None, status: CLIENT_CLOSED, bytes: 0 }
+    }
+
+    pub(super) fn count_for(&mut self, service: &Arc<str>, counters: &Counters) {
+        self.counters = counters.0.get(self.client.worker).cloned();
+        if let Some(entry) = &mut self.log {
+            entry.service = Some(service.clone());
+        }
+    }
+
+    pub(super) fn attach(mut self, response: Response<Either<Incoming, Full<Bytes>>>) -> Response<ResponseBody> {
+        self.status = response.status().as_u16();
+        response.map(|source| ResponseBody { source, record: self })
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        self.client.finished.fetch_add(1, Relaxed);
+        let duration_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(0);
+        if let Some(counters) = &self.counters {
+            counters.requests.fetch_add(1, Relaxed);
+            counters.bytes_out.fetch_add(self.bytes, Relaxed);
+            counters.duration_us.fetch_add(duration_us, Relaxed);
+            if self.status >= 400 {
+                let class = if self.status >= 500 { &counters.errors } else { &counters.client_errors };
+                class.fetch_add(1, Relaxed);
+            }
+        }
+        if let Some(entry) = &self.log {
+            entry.write(self.client.worker, self.status, self.bytes, duration_us);
+        }
+    }
+}
+
+/// A backend's body or one of the proxy's own.
+pub(super) struct ResponseBody {
+    source: Either<Incoming, Full<Bytes>>,
+    record: Record,
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = ready!(Pin::new(&mut self.source).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame {
+            self.record.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.source.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.source.size_hint()
+    }
+}

@@ -1,0 +1,174 @@
+//! Routes a request, answers what the proxy answers itself, and rewrites the rest for its backend.
+
+use std::borrow::Cow;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use host_proto::desired::Domain;
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, LOCATION, TRANSFER_ENCODING, UPGRADE};
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
+use http_body_util::{Either, Full};
+use hyper::body::{Body as _, Incoming};
+
+use super::access_log::{AccessLog, Entry};
+use super::body::RequestBody;
+use super::client::Client;
+use super::forward::{self, Failure, TOO_LARGE};
+use super::headers::{self, Origin};
+use super::record::{Record, ResponseBody};
+use super::table::{Route, Table};
+use crate::CHALLENGE_PATH;
+
+const BAD_HOST: Failure = Failure(StatusCode::BAD_REQUEST, "missing, repeated or invalid Host header");
+const BAD_PATH: Failure = Failure(StatusCode::BAD_REQUEST, "invalid request path");
+const NO_ROUTE: Failure = Failure(StatusCode::NOT_FOUND, "no service has this domain and path");
+const UNSUPPORTED: Failure = Failure(StatusCode::NOT_IMPLEMENTED, "unsupported method or transfer coding");
+
+enum Action {
+    Forward(Arc<Route>),
+    Redirect(HeaderValue),
+    Challenge(String),
+}
+
+pub(super) fn handle(
+    table: &Table,
+    log: &Arc<AccessLog>,
+    client: &Arc<Client>,
+    mut request: Request<Incoming>,
+) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+    let origin = Origin::of(table, client, request.headers());
+    let mut record = Record::new(client, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
+    let action = decide(table, origin, &mut request, &mut record);
+    async move {
+        let response = match action {
+            Ok(Action::Forward(route)) => {
+                let request = request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
+                match request.body().is_too_large() {
+                    true => Err(TOO_LARGE),
+                    false => forward::send(&route, request, &mut record).await.map(|it| it.map(Either::Left)),
+                }
+            }
+            Ok(Action::Redirect(location)) => {
+                let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
+                response.headers_mut().insert(LOCATION, location);
+                Ok(response)
+            }
+            Ok(Action::Challenge(answer)) => Ok(text(StatusCode::OK, answer)),
+            Err(failure) => Err(failure),
+        };
+        let response = response.unwrap_or_else(|Failure(status, reason)| {
+            if let Some(entry) = &mut record.log {
+                entry.error = Some(reason);
+            }
+            text(status, format!("{status}: {reason}\n"))
+        });
+        Ok(record.attach(response))
+    }
+}
+
+fn text(status: StatusCode, body: String) -> Response<Either<Incoming, Full<Bytes>>> {
+    let mut response = Response::new(Either::Right(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
+
+fn decide(table: &Table, origin: Origin, request: &mut Request<Incoming>, record: &mut Record) -> Result<Action, Failure> {
+    let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
+    if request.method() == Method::CONNECT || codings.any(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        return Err(UNSUPPORTED);
+    }
+    let host = host(request).ok_or(BAD_HOST)?;
+    let name = host_name(&host).ok_or(BAD_HOST)?;
+    let (routes, path) = (table.routes(&name), request.uri().path());
+    if let Some(token) = challenge_token(path) && routes.iter().any(|route| route.domain.https) {
+        return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
+    }
+    let route = routes.iter().find(|route| route.matches(path)).ok_or(NO_ROUTE)?;
+    record.count_for(&route.service, &route.counters);
+    if routes.iter().any(|route| !route.domain.path.is_empty()) && has_parent_segment(path) {
+        return Err(BAD_PATH);
+    }
+    if route.domain.https && !origin.secure {
+        // A client that used the default HTTP port came through a port mapping if ours are others.
+        let explicit = table.https_port != 443 && host.as_bytes().contains(&b':');
+        let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        return format!("https://{name}{port}{path}{query}").try_into().map(Action::Redirect).map_err(|_| BAD_PATH);
+    }
+    let upgrade = headers::upgrade(request.headers()).filter(|_| !route.domain.h2c);
+    headers::forward(request.headers_mut(), &record.client, origin, &host);
+    if let Some(protocol) = upgrade {
+        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        request.headers_mut().insert(UPGRADE, protocol);
+    }
+    retarget(request, &route.domain, host).ok_or(BAD_PATH)?;
+    Ok(Action::Forward(route.clone()))
+}
+
+/// The authority of the request target takes precedence over the header (RFC 9112, section 3.2.2).
+fn host(request: &Request<Incoming>) -> Option<HeaderValue> {
+    if let Some(authority) = request.uri().authority() {
+        return authority.as_str().try_into().ok();
+    }
+    let mut hosts = request.headers().get_all(HOST).iter();
+    hosts.next().filter(|_| hosts.next().is_none()).cloned()
+}
+
+/// The name in lower case, without port and trailing dot.
+fn host_name(host: &HeaderValue) -> Option<Cow<'_, str>> {
+    let host = host.to_str().ok()?;
+    let (name, port) = host.split_once(':').unwrap_or((host, ""));
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let valid = name.bytes().all(|it| is_token_byte(it) || it == b'.') && port.bytes().all(|it| it.is_ascii_digit());
+    valid.then(|| match name.bytes().any(|it| it.is_ascii_uppercase()) {
+        true => name.to_ascii_lowercase().into(),
+        false => name.into(),
+    })
+}
+
+fn is_token_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
+}
+
+/// The token is echoed, so it is restricted to base64url.
+fn challenge_token(path: &str) -> Option<&str> {
+    path.strip_prefix(CHALLENGE_PATH).filter(|token| (1..=256).contains(&token.len()) && token.bytes().all(is_token_byte))
+}
+
+/// Whether a backend could resolve the path to one outside the prefix that it was routed by.
+fn has_parent_segment(path: &str) -> bool {
+    let path: Cow<'_, str> = match path.contains('%') {
+        true => path.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/").replace("%5c", "/").into(),
+        false => path.into(),
+    };
+    path.split(['/', '\\', ';']).any(|segment| segment == "..")
+}
+
+/// Sets the target, version and framing that the backend's protocol needs.
+fn retarget(request: &mut Request<Incoming>, domain: &Domain, host: HeaderValue) -> Option<()> {
+    let mut target = std::mem::take(request.uri_mut()).into_parts().path_and_query?;
+    if domain.strip_path && !domain.path.is_empty() {
+        let rest = target.as_str().strip_prefix(&domain.path)?;
+        target = PathAndQuery::try_from(format!("/{}", rest.strip_prefix('/').unwrap_or(rest))).ok()?;
+        request.headers_mut().insert("x-forwarded-prefix", domain.path.as_str().try_into().ok()?);
+    }
+    if domain.h2c {
+        *request.uri_mut() = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target).build().ok()?;
+        *request.version_mut() = Version::HTTP_2;
+        request.headers_mut().remove(HOST);
+        return Some(());
+    }
+    if request.version() == Version::HTTP_2 {
+        headers::join_cookies(request.headers_mut());
+    }
+    if !request.body().is_end_stream() && request.body().size_hint().exact().is_none() {
+        request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
+    *request.uri_mut() = target.into();
+    *request.version_mut() = Version::HTTP_11;
+    request.headers_mut().insert(HOST, host);
+    Some(())
+}

@@ -1,0 +1,122 @@
+//! The routing table. A new table inherits the pools, health, counters and parsed keys of the previous one.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use host_proto::desired::{Certificate, Domain, HttpRoute, Upstream};
+use host_proto::id::{CertificateId, ServiceId};
+use ipnet::IpNet;
+use rustls::sign::CertifiedKey;
+
+use super::Config;
+use super::backend::Backend;
+use super::record::Counters;
+
+/// Maps by name store `*.example.com` as `.example.com`, so that a lookup needs no allocation.
+#[derive(Default)]
+pub(super) struct Table {
+    /// Longest path first.
+    routes: HashMap<String, Vec<Arc<Route>>>,
+    certificates: HashMap<String, Arc<CertifiedKey>>,
+    keys: HashMap<CertificateId, Arc<CertifiedKey>>,
+    trusted: Vec<IpNet>,
+    pub(super) rejected: Vec<(CertificateId, String)>,
+    pub(super) backends: HashMap<Upstream, Arc<Backend>>,
+    pub(super) counters: BTreeMap<ServiceId, Counters>,
+    pub(super) thumbprint: String,
+    pub(super) https_port: u16,
+    pub(super) access_log: bool,
+}
+
+pub(super) struct Route {
+    pub(super) domain: Domain,
+    pub(super) service: Arc<str>,
+    pub(super) counters: Counters,
+    backends: Vec<Arc<Backend>>,
+    next: AtomicUsize,
+}
+
+impl Table {
+    pub(super) fn build(config: &Config, old: &Self, workers: usize) -> Self {
+        let ingress = &config.ingress;
+        let mut table = Self {
+            trusted: ingress.trusted_proxies.iter().filter_map(|range| range.parse().ok()).collect(),
+            thumbprint: ingress.acme_thumbprint.clone(),
+            https_port: ingress.https_port,
+            access_log: ingress.access_log,
+            ..Self::default()
+        };
+        ingress.routes.iter().for_each(|route| table.add_route(route, old, workers));
+        table.routes.values_mut().for_each(|routes| routes.sort_by_key(|it| Reverse(it.domain.path.len())));
+        config.certificates.iter().for_each(|certificate| table.add_certificate(certificate, old));
+        table
+    }
+
+    fn add_route(&mut self, route: &HttpRoute, old: &Self, workers: usize) {
+        let backend = |upstream: &Upstream| {
+            let inherit = || old.backends.get(upstream).cloned().unwrap_or_else(|| Backend::new(upstream, workers));
+            self.backends.entry(upstream.clone()).or_insert_with(inherit).clone()
+        };
+        let backends = route.upstreams.iter().map(backend).collect();
+        let inherit = || old.counters.get(&route.service_id).cloned().unwrap_or_else(|| Counters::new(workers));
+        let counters = self.counters.entry(route.service_id.clone()).or_insert_with(inherit).clone();
+        let (domain, service) = (route.domain.clone(), route.service.as_str().into());
+        let routes = self.routes.entry(domain.name.trim_start_matches('*').to_owned()).or_default();
+        routes.push(Arc::new(Route { domain, service, counters, backends, next: 0.into() }));
+    }
+
+    fn add_certificate(&mut self, certificate: &Certificate, old: &Self) {
+        let load = || crate::certificate::load(&certificate.chain_pem, certificate.key_pem.expose()).map(Arc::new);
+        let loaded = old.keys.get(&certificate.id).cloned().map_or_else(load, Ok);
+        for name in certificate.names.iter().map(|name| name.trim_start_matches('*')) {
+            // An unusable certificate does not displace the one in use.
+            if let Some(key) = loaded.as_ref().ok().or_else(|| old.certificates.get(name)) {
+                self.certificates.entry(name.to_owned()).or_insert_with(|| key.clone());
+            }
+        }
+        match loaded {
+            Ok(key) => drop(self.keys.insert(certificate.id.clone(), key)),
+            Err(error) => self.rejected.push((certificate.id.clone(), error)),
+        }
+    }
+
+    /// The routes of a lower-case name. An exact name hides a wildcard.
+    pub(super) fn routes(&self, name: &str) -> &[Arc<Route>] {
+        lookup(&self.routes, name).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn certificate(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
+        lookup(&self.certificates, name)
+    }
+
+    pub(super) fn trusts(&self, ip: IpAddr) -> bool {
+        self.trusted.iter().any(|range| range.contains(&ip))
+    }
+}
+
+fn lookup<'a, T>(map: &'a HashMap<String, T>, name: &str) -> Option<&'a T> {
+    map.get(name).or_else(|| map.get(name.get(name.find('.')?..)?))
+}
+
+impl Route {
+    /// Prefixes match whole segments.
+    pub(super) fn matches(&self, path: &str) -> bool {
+        path.strip_prefix(&self.domain.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// The next backend in turn that is not in `failed`. An ejected one is chosen only when no other is left.
+    pub(super) fn pick(&self, failed: &[usize]) -> Option<(usize, &Arc<Backend>)> {
+        let count = self.backends.len();
+        let first = self.next.fetch_add(1, Relaxed).checked_rem(count)?;
+        let mut untried = (first..count).chain(0..first).filter(|index| !failed.contains(index));
+        let index = untried.clone().find(|index| self.backends[*index].admits()).or_else(|| untried.next())?;
+        if index != first {
+            // Otherwise the neighbour of an ejected backend would get twice its share.
+            self.next.store(index + 1, Relaxed);
+        }
+        Some((index, &self.backends[index]))
+    }
+}

@@ -1,0 +1,45 @@
+//! Validation of certificates, and their selection by SNI.
+
+use ingress::certificate::{MAX_PEM, validate};
+
+use crate::support::*;
+
+const NOW: i64 = 1_800_000_000;
+
+#[test]
+fn bad_certificates_are_rejected_with_the_reason() {
+    let (good, other) = (self_signed("crt_1", "A.test"), self_signed("crt_2", "192.0.2.1"));
+    let (chain, key) = (good.chain_pem.as_str(), good.key_pem.expose());
+    let combined = format!("\u{feff}{key}Bag Attributes\n{chain}").replace('\n', "\r\n");
+    let valid = validate(&combined, &combined, NOW).unwrap();
+    assert_eq!((valid.chain_pem.as_str(), valid.names), (chain, vec!["a.test".to_owned()]));
+    for (chain, key, now, reason) in [
+        (chain, other.key_pem.expose(), NOW, "does not match"),
+        (key, key, NOW, "no certificate found"),
+        (chain, chain, NOW, "no private key found"),
+        (&chain[..200], key, NOW, "truncated"),
+        (&" ".repeat(MAX_PEM + 1), key, NOW, "larger than 64 KiB"),
+        (&other.chain_pem, other.key_pem.expose(), NOW, "no DNS name"),
+        (chain, key, valid.not_after, "expired"),
+        (chain, key, 0, "not valid before"),
+    ] {
+        has(&validate(chain, key, now).unwrap_err(), reason);
+    }
+}
+
+#[tokio::test]
+async fn certificates_are_chosen_by_name_and_a_broken_one_displaces_nothing() {
+    let (exact, wildcard) = (self_signed("crt_1", "a.shop.test"), self_signed("crt_2", "*.shop.test"));
+    let mut it = Fixture::start(Vec::new()).await;
+    assert!(tls(it.https, "a.shop.test", &exact.chain_pem).await.is_err());
+    it.change(|config| config.certificates = vec![wildcard.clone(), exact.clone()]).await;
+    tls(it.https, "a.shop.test", &exact.chain_pem).await.unwrap();
+    tls(it.https, "b.shop.test", &wildcard.chain_pem).await.unwrap();
+    let (renewed, mut broken) = (self_signed("crt_3", "a.shop.test"), self_signed("crt_4", "a.shop.test"));
+    broken.key_pem = exact.key_pem;
+    for next in [renewed.clone(), broken] {
+        it.change(|config| config.certificates = vec![next]).await;
+        tls(it.https, "a.shop.test", &renewed.chain_pem).await.unwrap();
+    }
+    has(&it.proxy.rejected_certificates()[0].1, "does not match");
+}

@@ -1,0 +1,10 @@
+//! The proxy and the ACME client on loopback.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
+
+mod acme;
+mod certificates;
+mod failures;
+mod protocols;
+mod routing;
+mod support;
