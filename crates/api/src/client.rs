@@ -5,6 +5,7 @@ mod access;
 mod assignments;
 mod configs;
 mod hosting;
+mod ingress;
 mod labels;
 mod mask;
 mod path;

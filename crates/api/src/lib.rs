@@ -11,6 +11,7 @@ pub mod config_secrets;
 pub mod configs;
 pub mod history;
 pub mod hosts;
+pub mod ingress;
 pub mod labels;
 pub mod overview;
 pub mod problem;

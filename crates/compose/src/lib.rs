@@ -12,6 +12,7 @@ use model::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
 mod check;
 mod deploy;
+mod domains;
 pub mod dotenv;
 mod engine;
 mod environment;
@@ -40,6 +41,7 @@ mod walk;
 mod whole;
 
 pub use problem::{Problem, Severity};
+pub use values::bytes as parse_size;
 
 /// The longest text of a file, in bytes.
 pub const MAX_TEXT: usize = 1 << 20;

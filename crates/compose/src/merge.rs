@@ -207,6 +207,7 @@ fn service_rule(below: &[&str]) -> Rule {
     match below {
         ["command" | "entrypoint" | "build"]
         | ["healthcheck", "test"]
+        | ["x-muster", "domains"]
         | ["ulimits" | "environment" | "labels", _] => Rule::Replace,
         ["environment" | "labels" | "sysctls" | "annotations"] | ["deploy", "labels"] => Rule::Pairs,
         ["networks"] => Rule::Names,

@@ -9,8 +9,8 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 6] =
-    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths"];
+const SERVICE_KEYS: [&str; 7] =
+    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths", "domains"];
 
 /// Whether paths of hosts are allowed; read before mounts are.
 pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) -> bool {
@@ -49,7 +49,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" => {}
+            "allow_host_paths" | "domains" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }

@@ -214,13 +214,14 @@ fn finished(
 
     let mut published: Vec<Port> = ports.iter().map(|(port, _)| port.clone()).collect();
     published.sort();
-    let spec = ServiceSpec {
+    let mut spec = ServiceSpec {
         format: FORMAT,
         container: draft.container,
         scale,
         placement: draft.placement,
         update: Update { order, deadline_ms: draft.deadline_ms },
         ports: published,
+        domains: Vec::new(),
         depends_on: draft.depends_on,
         // Known when all of the project is.
         shared: Shared::default(),
@@ -228,6 +229,7 @@ fn finished(
         host_access: false,
         image_pins: std::collections::BTreeMap::new(),
     };
+    spec.domains = super::domains::read(at, &spec, problems);
     Read {
         name: name.to_owned(),
         at: at.clone(),

@@ -60,7 +60,7 @@ fn duration_unit(text: &str) -> Option<(u128, &str)> {
 }
 
 /// `512m`, `1.5gb`, `64KiB`: units are of 1024, as in engines; a number alone means bytes.
-pub(super) fn bytes(text: &str) -> Result<u64, String> {
+pub fn bytes(text: &str) -> Result<u64, String> {
     let bad = || format!("{} is not a valid size; write 512m, 1.5g or a number of bytes", shown(text));
     let (number, unit) = decimal(text.trim()).ok_or_else(bad)?;
     let unit: u128 = match unit.trim().to_ascii_lowercase().as_str() {

@@ -77,7 +77,8 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
         None => netd::Config::empty(range),
     };
     let socket = options.netd_socket();
-    netd::serve(netd::Options::new(socket, config), shutdown)
+    let access_log = Some(options.data_dir.join("access.log"));
+    netd::serve(netd::Options { access_log, ..netd::Options::new(socket, config) }, shutdown)
         .await
         .map_err(|error| RunError::Setting(crate::link::chain(&error)))
 }

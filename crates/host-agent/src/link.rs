@@ -44,6 +44,7 @@ pub(crate) struct Parts {
     pub(crate) worker: mpsc::Sender<ToWorker>,
     pub(crate) requests: mpsc::Sender<Frame<ToAgent>>,
     pub(crate) online: watch::Sender<Option<Intervals>>,
+    pub(crate) ingress: watch::Sender<Option<host_proto::desired::Ingress>>,
     pub(crate) seen: watch::Receiver<Snapshot>,
     pub(crate) handle: LinkHandle,
 }
@@ -246,6 +247,7 @@ impl Link {
         self.parts.told = Some(told.clone());
         tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "a desired state came");
         self.parts.status.state(&state.epoch, state.generation);
+        self.parts.ingress.send_replace(state.ingress.clone());
         self.tell_worker(ToWorker::Apply { told, kept }).await;
     }
 

@@ -140,7 +140,7 @@ fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
         Section::Firewall => pass.firewall_error.clone(),
         Section::Routes | Section::Dns => pass.firewall_error.clone().or_else(|| pass.netd_error.clone()),
         Section::Peers => (!pass.state.peers.is_empty()).then(|| later.to_owned()),
-        Section::Certificates => (!pass.state.certificates.is_empty()).then(|| later.to_owned()),
+        Section::Certificates => pass.netd_error.clone().filter(|_| pass.state.ingress.is_some()),
         _ => None,
     }
 }

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, watch};
 use crate::cache::{Cache, CacheError, Cached};
 use crate::clock::{Clock, wall};
 use crate::dial::Endpoint;
+use crate::domains::IngressTask;
 use crate::handles::{LinkHandle, Snapshot, ToLink, Told};
 use crate::hostlog::{About, HostLog};
 use crate::identity::{Identity, IdentityError, Joined};
@@ -135,6 +136,9 @@ impl Start {
             seed: seed(),
         });
         let parts = logs::Parts { engine, seen: seen.clone(), online: online.clone(), link: handle.clone() };
+        let (ingress, desired) = watch::channel(None);
+        let netd = host_drivers::netd::Client::new(options.netd_socket());
+        let domains = IngressTask { desired, online: online.clone(), netd, link: handle.clone() };
         let telemetry = Telemetry {
             options: options.clone(),
             log: self.log.clone(),
@@ -158,6 +162,7 @@ impl Start {
             worker: to_worker,
             requests,
             online: connect,
+            ingress,
             seen,
             handle: handle.clone(),
         });
@@ -165,6 +170,7 @@ impl Start {
             tokio::spawn(worker.run(worker_inbox)),
             tokio::spawn(Logs::new(parts).run(asked)),
             tokio::spawn(telemetry.run()),
+            tokio::spawn(domains.run()),
         ];
         let mut link = tokio::spawn(link.run(link_inbox));
         tokio::select! {

@@ -84,7 +84,9 @@ impl Telemetry {
         seen.docker = engine_facts(&options, seen.docker);
         let engine = seen.docker.clone();
         let measuring = tokio::task::spawn_blocking(move || measure(&options, &seen, measured, connects));
-        if let Ok(metrics) = measuring.await {
+        if let Ok(mut metrics) = measuring.await {
+            let netd = host_drivers::netd::Client::new(self.options.netd_socket()).status().await;
+            metrics.ingress = netd.map(|it| it.ingress.traffic).unwrap_or_default();
             self.link.send(ToServer::Metrics(Box::new(metrics)));
         }
         engine
@@ -113,6 +115,7 @@ fn measure(options: &Options, seen: &Snapshot, seq: u64, connects: u64) -> Metri
             ..metrics::agent()
         },
         replicas: seen.actual.as_deref().map(metrics::replicas).unwrap_or_default(),
+        ingress: Vec::new(),
         dropped_before: 0,
     }
 }

@@ -6,6 +6,7 @@ mod client;
 mod config;
 mod control;
 mod item;
+mod proxy;
 mod serve;
 mod wire;
 

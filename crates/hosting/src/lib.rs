@@ -2,6 +2,7 @@
 //! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
 
 mod context;
+mod domains;
 mod hosts;
 mod live;
 pub mod metrics;
@@ -23,7 +24,10 @@ use services::{Services, controller};
 
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().merge(hosts::routes::router()).merge(services::routes::router())
+    OpenApiRouter::new()
+        .merge(hosts::routes::router())
+        .merge(services::routes::router())
+        .merge(domains::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.
@@ -53,6 +57,7 @@ impl Runtime {
 
     /// Starts the background tasks.
     pub fn start(&self, base: &server_base::Context) {
+        base.spawn(self.services.ingress.clone().run());
         if let Some(queue) = self.services.take_queue() {
             tokio::spawn(controller::run(self.services.clone(), queue, base.stopping.clone()));
         }

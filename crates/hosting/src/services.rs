@@ -26,6 +26,7 @@ use server_base::secrets::Sealer;
 use store::{RESTORED_AT, Store, StoreError};
 use tokio::sync::mpsc;
 
+use crate::domains::Ingress;
 use crate::live::LiveHosts;
 
 /// The setting with the history that generations count in, and the restore that it was made for.
@@ -42,6 +43,7 @@ pub(crate) struct Services {
     pub(crate) sealer: Sealer,
     pub(crate) hub: Arc<Hub>,
     pub(crate) live: Arc<LiveHosts>,
+    pub(crate) ingress: Arc<Ingress>,
     pub(crate) networks: Subnet,
     pub(crate) mesh: Subnet,
     /// The history that generations count in, of each host that has none of its own (R31).
@@ -109,6 +111,7 @@ impl Services {
         let epoch = epoch_of(&store).await?;
         let (dirty, queue) = mpsc::unbounded_channel();
         let services = Arc::new(Self {
+            ingress: Ingress::new(store.clone(), sealer.clone(), hub.clone(), live.clone()),
             store,
             sealer,
             hub,
@@ -147,12 +150,14 @@ impl Services {
 
     /// Has the controller look at a project.
     pub(crate) fn look_at(&self, project: ProjectId) {
+        self.ingress.project_changed(&project);
         // The controller ends only with the server.
         let _ = self.dirty.send(project);
     }
 
     /// Hosts are not what they were: has the controller look at each project that lacks one.
     pub(crate) fn place_again(&self) {
+        self.ingress.hosts_changed();
         let mut unplaced = lock(&self.unplaced);
         unplaced.changes += 1;
         std::mem::take(&mut unplaced.projects).into_iter().for_each(|project| self.look_at(project));

@@ -11,7 +11,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use host_proto::Secret;
 use host_proto::desired::{Acme, AcmeOrder};
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
-use instant_acme::{Account, AuthorizationStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy};
+use instant_acme::{
+    Account, AuthorizationStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order, OrderStatus,
+    RetryPolicy,
+};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use sha2::{Digest as _, Sha256};
@@ -31,7 +34,10 @@ pub fn thumbprint(key_pem: &Secret) -> Option<String> {
     let key = rcgen::KeyPair::from_pem(key_pem.expose()).ok()?;
     let (x, y) = key.public_key_raw().get(1..)?.split_at_checked(32)?;
     let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
-    Some(URL_SAFE_NO_PAD.encode(Sha256::digest(format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#))))
+    Some(
+        URL_SAFE_NO_PAD
+            .encode(Sha256::digest(format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#))),
+    )
 }
 
 /// Attempts an order once. Retries are the server's decision.
@@ -39,12 +45,16 @@ pub fn thumbprint(key_pem: &Secret) -> Option<String> {
 /// # Errors
 /// The failure, ready to be sent to the server.
 pub async fn obtain(acme: &Acme, order: &AcmeOrder) -> Result<CertIssued, CertFailed> {
-    let failed = |code, message| CertFailed { cert_id: order.cert_id.clone(), code, message, retry_after_ms: 0 };
+    let failed =
+        |code, message| CertFailed { cert_id: order.cert_id.clone(), code, message, retry_after_ms: 0 };
     if let Some(port) = acme.check_port {
         let thumbprint = thumbprint(&acme.account_key_pem).unwrap_or_default();
-        precheck::run(order, port, &thumbprint, &acme.addresses).await.map_err(|(code, message)| failed(code, message))?;
+        precheck::run(order, port, &thumbprint, &acme.addresses)
+            .await
+            .map_err(|(code, message)| failed(code, message))?;
     }
-    let transport = Transport::new(&acme.ca_pem).map_err(|error| failed(CertFailure::CaError, error.to_string()))?;
+    let transport =
+        Transport::new(&acme.ca_pem).map_err(|error| failed(CertFailure::CaError, error.to_string()))?;
     let issued = tokio::time::timeout(ORDER_TIMEOUT, issue(acme, order, transport.clone())).await;
     issued.unwrap_or(Err(Error::Timeout(None))).map_err(|error| {
         let (code, message) = explain(&error, &acme.directory_url);
@@ -66,7 +76,11 @@ async fn issue(acme: &Acme, wanted: &AcmeOrder, transport: Transport) -> Result<
         return Err(challenge_error(&mut order).await.unwrap_or(Error::Str("the order is invalid")));
     }
     let key_pem = Secret::new(order.finalize().await?);
-    Ok(CertIssued { cert_id: wanted.cert_id.clone(), chain_pem: order.poll_certificate(&POLLING).await?, key_pem })
+    Ok(CertIssued {
+        cert_id: wanted.cert_id.clone(),
+        chain_pem: order.poll_certificate(&POLLING).await?,
+        key_pem,
+    })
 }
 
 /// The CA returns the existing account for a key that it knows.
@@ -74,9 +88,12 @@ async fn register(acme: &Acme, transport: Transport) -> Result<Account, Error> {
     // Concurrent first registrations of one key can conflict at the CA.
     static REGISTERING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _turn = REGISTERING.lock().await;
-    let der = PrivatePkcs8KeyDer::from_pem_slice(acme.account_key_pem.expose().as_bytes()).map_err(|_| Error::KeyRejected)?;
+    let der = PrivatePkcs8KeyDer::from_pem_slice(acme.account_key_pem.expose().as_bytes())
+        .map_err(|_| Error::KeyRejected)?;
     let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
-    let (account, _) = Account::builder_with_http(Box::new(transport)).create_from_key(key, acme.directory_url.clone()).await?;
+    let (account, _) = Account::builder_with_http(Box::new(transport))
+        .create_from_key(key, acme.directory_url.clone())
+        .await?;
     if !acme.email.is_empty() {
         account.update_contacts(&[&format!("mailto:{}", acme.email)]).await?;
     }
@@ -99,7 +116,9 @@ fn explain(error: &Error, directory: &str) -> (CertFailure, String) {
         "connection" => "the CA cannot connect to the domain; check that port 80 is open to it",
         "dns" => "the CA cannot resolve the domain",
         "caa" => "a CAA record of the domain forbids this CA",
-        "unauthorized" | "incorrectResponse" => "the CA could not validate the domain; check its A and AAAA records",
+        "unauthorized" | "incorrectResponse" => {
+            "the CA could not validate the domain; check its A and AAAA records"
+        }
         _ => "the CA refused the order",
     };
     let code = if kind == "rateLimited" { CertFailure::RateLimited } else { CertFailure::CaError };

@@ -35,7 +35,8 @@ pub struct Validated {
 pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, String> {
     let chain = load(chain_pem, key_pem)?.cert;
     let parsed = chain.iter().map(|der| x509_parser::parse_x509_certificate(der).map(|(_, it)| it));
-    let parsed: Vec<_> = parsed.collect::<Result<_, _>>().map_err(|error| format!("invalid certificate: {error}"))?;
+    let parsed: Vec<_> =
+        parsed.collect::<Result<_, _>>().map_err(|error| format!("invalid certificate: {error}"))?;
     let leaf = parsed.first().ok_or("the chain is empty")?;
     let (from, until) = (leaf.validity().not_before, leaf.validity().not_after);
     if until.timestamp() <= now {
@@ -45,14 +46,19 @@ pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, S
         return Err(format!("the certificate is not valid before {from}"));
     }
     if leaf.extended_key_usage().ok().flatten().is_some_and(|it| !it.value.server_auth && !it.value.any) {
-        return Err("the certificate is not for TLS servers: its extended key usage lacks serverAuth".to_owned());
+        return Err(
+            "the certificate is not for TLS servers: its extended key usage lacks serverAuth".to_owned()
+        );
     }
     let alternatives = leaf.subject_alternative_name().ok().flatten();
     let dns_name = |name: &GeneralName<'_>| match name {
-        GeneralName::DNSName(name) if name.bytes().all(|it| it.is_ascii_graphic()) => Some(name.to_ascii_lowercase()),
+        GeneralName::DNSName(name) if name.bytes().all(|it| it.is_ascii_graphic()) => {
+            Some(name.to_ascii_lowercase())
+        }
         _ => None,
     };
-    let names: Vec<_> = alternatives.iter().flat_map(|it| &it.value.general_names).filter_map(dns_name).collect();
+    let names: Vec<_> =
+        alternatives.iter().flat_map(|it| &it.value.general_names).filter_map(dns_name).collect();
     if names.is_empty() {
         return Err("the certificate has no DNS name in its subjectAltName".to_owned());
     }
@@ -79,7 +85,9 @@ pub(crate) fn load(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, Strin
     let key = PrivateKeyDer::from_pem_slice(bounded(key_pem)?)
         .map_err(|_| "no private key found; expected an unencrypted key in PEM format")?;
     CertifiedKey::from_der(chain, key, &crate::provider()).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => "the private key does not match the first certificate of the chain".to_owned(),
+        rustls::Error::InconsistentKeys(_) => {
+            "the private key does not match the first certificate of the chain".to_owned()
+        }
         error => format!("unusable certificate or key: {error}"),
     })
 }

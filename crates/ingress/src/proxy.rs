@@ -168,7 +168,8 @@ impl Proxy {
         self.close_listeners(&[]).await;
         self.server.stopping.send_replace(true);
         async move {
-            let _ = tokio::time::timeout(limit, self.server.slots.acquire_many(self.options.max_connections)).await;
+            let _ = tokio::time::timeout(limit, self.server.slots.acquire_many(self.options.max_connections))
+                .await;
             self.server.log.flush();
             drop(self);
         }

@@ -4,6 +4,7 @@
 
 mod deployment;
 mod host;
+pub mod ingress;
 mod project;
 mod replica;
 mod world;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub mod bind;
+pub mod domain;
 pub mod health;
 mod host_access;
 pub mod image;
@@ -56,6 +57,9 @@ pub struct ServiceSpec {
     /// Ports of the host that lead to the replicas, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
+    /// Domains that the ingress routes to the replicas, by name and path.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<domain::Domain>,
     /// Services of the same project that come first, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,

@@ -19,6 +19,7 @@ mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod ingress;
 mod services;
 
 pub(crate) use agents::*;
@@ -127,6 +128,10 @@ pub(crate) enum Command {
     Secrets(SecretsArgs),
     /// Manage registry credentials
     Registries(RegistriesArgs),
+    /// Manage the domains of services
+    Domains(ingress::DomainsArgs),
+    /// Manage ingress hosts, ACME settings and certificates for domains
+    Ingress(ingress::IngressArgs),
     /// Manage users and roles
     Users(access::UsersArgs),
     /// Manage API tokens

@@ -56,6 +56,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Ps(args) => command::hosting::ps(&args, global),
         Command::Logs(args) => command::hosting::logs(&args, global),
         Command::Secrets(args) => command::hosting::secrets(args, global),
+        Command::Domains(args) => command::hosting::domains(args, global),
+        Command::Ingress(args) => command::hosting::ingress(args, global),
         Command::Registries(args) => command::hosting::registries(args, global),
         Command::Users(args) => command::users(args, global),
         Command::ApiTokens(args) => command::api_tokens(args, global),

@@ -5,6 +5,8 @@
 //! It follows from the replicas that are unclaimed and nothing else: networks, volumes, files, rules, names and ports are
 //! unclaimed as far as those stand on them. Nothing is made for it: a replica whose container is gone is no longer served.
 
+mod ingress;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -38,7 +40,9 @@ pub fn unclaimed(before: &DesiredState, own: &DesiredState) -> Option<DesiredSta
             && !before.fenced_replica_ids.contains(&spec.replica_id)
     };
     let replicas: Vec<ReplicaSpec> = before.replicas.iter().filter(left).cloned().collect();
-    (!replicas.is_empty()).then(|| standing_on(before, replicas))
+    let mut rest = standing_on(before, replicas);
+    ingress::keep(before, own, &mut rest);
+    (!rest.replicas.is_empty() || rest.ingress.is_some()).then_some(rest)
 }
 
 /// What a host works towards: its own state, and what is unclaimed and was seen. Nothing seen yet means that all is there.
@@ -67,6 +71,7 @@ pub fn with_unclaimed(
     let mut state = own.clone();
     let waiting: Vec<ReplicaSpec> = state.replicas.iter().filter(waits).cloned().collect();
     lead_away(&mut state, &waiting);
+    ingress::merge(&mut state, unclaimed);
 
     first(&mut state.networks, rest.networks, |it, other| it.id == other.id);
     beside(&mut state.volumes, rest.volumes, |it, other| it.id == other.id);

@@ -8,9 +8,11 @@
 pub mod address;
 pub mod anonymous;
 pub mod blocks;
+pub mod certificates;
 pub mod desired;
 pub mod global;
 pub mod hash;
+pub mod ingress;
 pub mod judge;
 pub mod left;
 pub mod place;

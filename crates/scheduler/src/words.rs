@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use model::service::domain::Domain;
 use model::service::{ContainerSpec, Port, ServiceSpec, Shared, VolumeSpec};
 
 /// What is another, a line for each; empty: nothing.
@@ -18,6 +19,10 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
         lines.push(if global { "deploy mode" } else { "singleton" }.to_owned());
     }
     sets("port", before.ports.iter().map(port), after.ports.iter().map(port), &mut lines);
+    sets("domain", before.domains.iter().map(domain), after.domains.iter().map(domain), &mut lines);
+    let reconfigured =
+        |new: &&Domain| before.domains.iter().any(|old| old != *new && domain(old) == domain(new));
+    lines.extend(after.domains.iter().filter(reconfigured).map(|it| format!("options of domain {it}")));
     if before.placement != after.placement {
         lines.push("placement".to_owned());
     }
@@ -47,6 +52,11 @@ fn shared(before: &Shared, after: &Shared, lines: &mut Vec<String>) {
     }
     let other = |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|was| was != *volume);
     lines.extend(after.volumes.iter().filter(other).map(|it| format!("options of the volume {}", it.name)));
+}
+
+/// A domain with its container port: `https://shop.example.com → 3000`.
+pub fn domain(domain: &Domain) -> String {
+    format!("{}://{domain} → {}", if domain.https { "https" } else { "http" }, domain.port)
 }
 
 /// A port as people write it: `8080/tcp → 80`.

@@ -152,6 +152,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         },
         host_access: false,
         image_pins: Default::default(),
+        domains: Vec::new(),
         one_shot: false,
     };
     Release {

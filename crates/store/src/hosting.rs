@@ -9,6 +9,7 @@ pub mod deploy;
 pub mod files;
 pub mod host_logs;
 pub mod hosts;
+pub mod ingress;
 pub mod join;
 mod json;
 pub mod links;

@@ -23,6 +23,7 @@ pub(crate) const FLOORS: &[(&str, Floor)] = &[
     ("opamp-client", Floor::Level(2)),
     ("opamp-server", Floor::Level(2)),
     ("reconcile", Floor::Level(2)),
+    ("ingress", Floor::Level(2)),
     ("model", Floor::Level(2)),
     ("agent-config", Floor::Level(3)),
     ("compose", Floor::Level(3)),

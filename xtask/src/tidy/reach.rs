@@ -41,7 +41,7 @@ const HOMES: &[Home] = &[
     Home { dependency: "tower-http", crates: &["control-plane"], why: "the API lives in control-plane" },
     Home {
         dependency: "hyper",
-        crates: &["opamp-client", "opamp-server", "host-agent", "server-base", "hosting"],
+        crates: &["opamp-client", "opamp-server", "host-agent", "ingress", "server-base", "hosting"],
         why: "HTTP is spoken by the protocols' shells and by the server",
     },
     Home {

@@ -26,12 +26,12 @@ const WALLS: &[Wall] = &[
     Wall {
         name: "hyper::server",
         allowed: serves_http,
-        why: "HTTP is served by opamp-server and server-base",
+        why: "HTTP is served by ingress, opamp-server and server-base",
     },
     Wall {
         name: "hyper_util::server",
         allowed: serves_http,
-        why: "HTTP is served by opamp-server and server-base",
+        why: "HTTP is served by ingress, opamp-server and server-base",
     },
     Wall { name: "rusqlite::", allowed: is_store, why: "only store speaks SQL" },
 ];
@@ -41,7 +41,7 @@ fn not_pure(file: &SourceFile) -> bool {
 }
 
 fn serves_http(file: &SourceFile) -> bool {
-    is_test(file) || matches!(file.crate_name(), Some("opamp-server" | "server-base" | "testkit"))
+    is_test(file) || matches!(file.crate_name(), Some("ingress" | "opamp-server" | "server-base" | "testkit"))
 }
 
 fn is_store(file: &SourceFile) -> bool {

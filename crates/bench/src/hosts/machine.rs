@@ -84,6 +84,7 @@ fn facts(name: &str) -> Facts {
             host_access: Some(false),
         }),
         virtualization: "kvm".to_owned(),
+        ingress: false,
         ..Facts::default()
     }
 }

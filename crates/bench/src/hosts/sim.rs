@@ -210,6 +210,7 @@ impl SimHost {
                 ..AgentMetrics::default()
             },
             replicas: replicas.collect(),
+            ingress: Vec::new(),
             dropped_before: 0,
         }
     }

@@ -32,6 +32,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         update: Update { order: Order::StartFirst, deadline_ms: None },
         ports: Vec::new(),
         depends_on: Vec::new(),
+        domains: Vec::new(),
         one_shot: false,
         host_access: false,
         image_pins: BTreeMap::new(),

@@ -25,6 +25,9 @@ pub struct Config {
     pub dns: Dns,
     /// The ports: routes of kind `tcp` and `udp`.
     pub routes: Vec<Route>,
+    /// Domains and their certificates, on an ingress host.
+    #[serde(default)]
+    pub ingress: Option<ingress::Config>,
 }
 
 /// A network that asks for names.
@@ -54,6 +57,7 @@ impl Config {
             own_resolvers: BTreeSet::new(),
             dns: Dns::default(),
             routes: Vec::new(),
+            ingress: None,
         }
     }
 
@@ -89,6 +93,7 @@ impl Config {
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
+            ingress: ingress::Config::of(state),
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::sleep_until;
 use super::config::Config;
 use super::control::{Asked, Control};
 use super::item::ItemStatus;
+use super::proxy::Ingress;
 use super::wire::{Request, Response, Status};
 use crate::dns::{ResolverFiles, Server};
 use crate::forward::Ports;
@@ -37,6 +38,8 @@ pub struct Options {
     pub resolver: ResolverFiles,
     /// How long connections may go on when it is told to end.
     pub drain: Duration,
+    /// File for the access log of the ingress proxy.
+    pub access_log: Option<PathBuf>,
 }
 
 /// Why netd could not run.
@@ -65,6 +68,7 @@ impl Options {
             dns_port: 53,
             resolver: ResolverFiles::default(),
             drain: Duration::from_secs(10),
+            access_log: None,
         }
     }
 }
@@ -97,6 +101,7 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         begun: Instant::now(),
         server: Server::new(&options.config, options.dns_port, options.resolver),
         ports: Ports::new(descriptors()),
+        ingress: Ingress::new(options.access_log, descriptors()),
         config: options.config,
         items: Vec::new(),
     };
@@ -123,9 +128,9 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         () = control.accept(&asked) => {}
         () = shutdown => {}
     }
-    let Netd { server, ports, .. } = netd;
+    let Netd { server, ports, ingress, .. } = netd;
     drop(server);
-    ports.drain(options.drain).await;
+    tokio::join!(ports.drain(options.drain), ingress.drain(options.drain));
     let _ = std::fs::remove_file(&options.socket);
     Ok(())
 }
@@ -134,6 +139,7 @@ struct Netd {
     begun: Instant,
     server: Server,
     ports: Ports,
+    ingress: Ingress,
     config: Config,
     items: Vec<ItemStatus>,
 }
@@ -153,6 +159,7 @@ impl Netd {
                 items: self.items.clone(),
                 dns: self.server.counters(),
                 ports: self.ports.counters(),
+                ingress: self.ingress.status(),
             })),
         }
     }
@@ -168,6 +175,7 @@ impl Netd {
         for port in self.ports.set(&self.config).await {
             items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
         }
+        items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
         for item in items.iter().filter(|item| item.error.is_some() && !self.items.contains(item)) {
             let error = item.error.as_deref().unwrap_or_default();
             tracing::warn!(item = item.name, "{}: {error}", item.name);

@@ -54,6 +54,8 @@ pub struct Status {
     pub dns: DnsCounters,
     /// What each port carried, by its name.
     pub ports: BTreeMap<String, PortCounters>,
+    /// Backends and counters of the ingress proxy.
+    pub ingress: ingress::Status,
 }
 
 /// Reads one line; none when the peer has said all.

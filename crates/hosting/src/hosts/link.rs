@@ -305,6 +305,12 @@ impl Connection {
         let heard = match frame.body {
             ToServer::StateApplied(applied) => services.heard_applied(&self.id, &applied).await,
             ToServer::ReplicaStatus(status) => services.heard_replicas(&self.id, &status.replicas).await,
+            ToServer::CertIssued(issued) => services.ingress.handle_result(&self.id, Ok(issued)).await,
+            ToServer::CertFailed(failed) => services.ingress.handle_result(&self.id, Err(failed)).await,
+            ToServer::IngressStatus(status) => {
+                services.ingress.handle_status(&self.id, status);
+                Ok(())
+            }
             ToServer::Metrics(metrics) => services.heard_metrics(&self.id, *metrics).await,
             ToServer::HostLogsTail(tail) => services.heard_log(&self.id, tail).await,
             body @ (ToServer::LogsResult(_)

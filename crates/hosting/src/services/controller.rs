@@ -89,6 +89,7 @@ impl Services {
             now = clock::now();
             step = scheduler::step(&world, &hosts, now);
         }
+        self.ingress.hold_stops(&mut step, &world, now).await?;
         let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
         self.remember_waits(&services, step.waits);
         self.remember_unplaced(id, step.unplaced, changes);
@@ -116,6 +117,7 @@ impl Services {
             Err(StoreError::Changed(_)) => return Ok(Moved::On),
             Err(error) => return Err(error),
         }
+        self.ingress.project_changed(id);
         state.into_iter().for_each(|state| self.ended.count(state));
         self.hub.projects_changed([world.project.name.clone()]);
         told.iter().for_each(|host| self.live.state_changed(host));

@@ -2,6 +2,7 @@
 //! person reads and for the deployment itself; only the second one writes anything.
 
 mod binds;
+mod domains;
 mod host_access;
 mod outline;
 mod plan;
@@ -271,6 +272,9 @@ impl Services {
             created_at: now,
         };
         let deployment = self.store.begin_deployment(new, host_access::audited(entry, outline)).await?;
+        if outline.planned.iter().any(|it| !domains::of(it).is_empty()) {
+            self.ingress.invalidate();
+        }
         self.hub.projects_changed([outline.project.name.clone()]);
         self.look_at(outline.project.id.clone());
         Ok(deployment)

@@ -33,7 +33,7 @@ impl Services {
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
-        let state = desired_state(&HostWorld {
+        let mut state = desired_state(&HostWorld {
             host: &host,
             epoch: self.epoch_of(&host),
             generation: host.generation,
@@ -42,6 +42,7 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown(id),
         });
+        self.ingress.snapshot().await?.fill(id, &self.sealer, &mut state);
         Ok(Some((state, ways)))
     }
 

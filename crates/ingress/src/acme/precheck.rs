@@ -21,11 +21,17 @@ const SETTLE: Duration = Duration::from_secs(3);
 const MAX_ADDRESSES: usize = 16;
 
 /// Passes if one address answers correctly and none answers wrongly: a host that is down must not prevent renewals.
-pub(super) async fn run(order: &AcmeOrder, port: u16, thumbprint: &str, ours: &[IpAddr]) -> Result<(), (CertFailure, String)> {
+pub(super) async fn run(
+    order: &AcmeOrder,
+    port: u16,
+    thumbprint: &str,
+    ours: &[IpAddr],
+) -> Result<(), (CertFailure, String)> {
     let name = &order.name;
     let fix = format!("point it to an ingress host ({})", list(ours));
-    let resolved = names::addresses(name).await;
-    let mut addresses = resolved.map_err(|_| (DnsMismatch, format!("DNS has no address for {name}; {fix}")))?;
+    let resolved = outbound::dns::addresses(name).await;
+    let mut addresses =
+        resolved.map_err(|_| (DnsMismatch, format!("DNS has no address for {name}; {fix}")))?;
     addresses.truncate(MAX_ADDRESSES);
     let settled = Instant::now() + SETTLE;
     let answers = loop {
@@ -35,21 +41,27 @@ pub(super) async fn run(order: &AcmeOrder, port: u16, thumbprint: &str, ours: &[
         }
         sleep(SETTLE / 6).await;
     };
-    let elsewhere = |found| (DnsMismatch, format!("DNS points to another address: {name} resolves to {found}; {fix}"));
+    let elsewhere =
+        |found| (DnsMismatch, format!("DNS points to another address: {name} resolves to {found}; {fix}"));
     match addresses.iter().zip(&answers).find(|(_, answer)| **answer == Some(false)) {
-        Some((ip, _)) if ours.contains(ip) => Err((Unreachable, format!("another program answers on {ip} port {port}; see `muster ingress status`"))),
+        Some((ip, _)) if ours.contains(ip) => Err((
+            Unreachable,
+            format!("another program answers on {ip} port {port}; see `muster ingress status`"),
+        )),
         Some((ip, _)) => Err(elsewhere(ip.to_string())),
         None if answers.contains(&Some(true)) => Ok(()),
-        None if addresses.iter().any(|ip| ours.contains(ip)) => {
-            Err((Unreachable, format!("{name} ({}) does not answer on port {port}; check the firewall", list(&addresses))))
-        }
+        None if addresses.iter().any(|ip| ours.contains(ip)) => Err((
+            Unreachable,
+            format!("{name} ({}) does not answer on port {port}; check the firewall", list(&addresses)),
+        )),
         None => Err(elsewhere(format!("{}, where port {port} does not answer", list(&addresses)))),
     }
 }
 
 /// Whether an address gives the right answer; `None` if it gives none.
 async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> Option<bool> {
-    let request = Request::get(format!("{CHALLENGE_PATH}{}", order.cert_id)).header(header::HOST, &order.name);
+    let request =
+        Request::get(format!("{CHALLENGE_PATH}{}", order.cert_id)).header(header::HOST, &order.name);
     let request = request.body(Empty::<Bytes>::new()).ok()?;
     let fetch = async { exchange(TcpStream::connect(address).await?, request).await };
     let response = timeout(PROBE_TIMEOUT, fetch).await.ok()?.ok()?;

@@ -36,9 +36,12 @@ impl Transport {
             roots = crate::certificate::roots(ca_pem)?;
         }
         if roots.is_empty() {
-            return Err("the primary ingress host has no CA certificates; install ca-certificates on it".into());
+            return Err(
+                "the primary ingress host has no CA certificates; install ca-certificates on it".into()
+            );
         }
-        let config = ClientConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions()?;
+        let config =
+            ClientConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions()?;
         let config = config.with_root_certificates(roots).with_no_client_auth();
         Ok(Self { tls: Arc::new(config).into(), retry_after_s: Arc::default() })
     }
@@ -57,9 +60,11 @@ impl Transport {
         let stream = match Proxy::from_env(host, port)? {
             Some(proxy) => {
                 let (host, port) = proxy.address();
-                proxy.tunnel(names::connect(host, port).await.map_err(|error| error.to_string())).await?
+                proxy
+                    .tunnel(outbound::dns::connect(host, port).await.map_err(|error| error.to_string()))
+                    .await?
             }
-            None => names::connect(host, port).await?,
+            None => outbound::dns::connect(host, port).await?,
         };
         let name = host.to_owned().try_into()?;
         let response = exchange(self.tls.connect(name, stream).await?, request).await?;
@@ -69,7 +74,10 @@ impl Transport {
 }
 
 impl HttpClient for Transport {
-    fn request(&self, request: Request<BodyWrapper<Bytes>>) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
         let sent = self.clone().send(request);
         Box::pin(async move { sent.await.map_err(Error::Other) })
     }

@@ -98,7 +98,10 @@ impl Backend {
     /// Whether it should get a request. When an ejection ends, a single request is admitted as a probe.
     pub(super) fn admits(&self) -> bool {
         let until = self.ejected_until.load(Relaxed);
-        let probe = |now| now >= until && self.ejected_until.compare_exchange(until, now + EJECT_MS, Relaxed, Relaxed).is_ok();
+        let probe = |now| {
+            now >= until
+                && self.ejected_until.compare_exchange(until, now + EJECT_MS, Relaxed, Relaxed).is_ok()
+        };
         !self.retired.load(Relaxed) && (until == 0 || probe(self.age_ms()))
     }
 
@@ -137,7 +140,10 @@ impl Backend {
     /// Opens a connection, and ejects or readmits the backend by the result.
     async fn connect(&self, kind: Kind) -> Option<Sender> {
         let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(self.address, kind)).await;
-        let sender = opened.unwrap_or_else(|_| Err("connect timed out".into())).inspect_err(|error| self.eject(error)).ok()?;
+        let sender = opened
+            .unwrap_or_else(|_| Err("connect timed out".into()))
+            .inspect_err(|error| self.eject(error))
+            .ok()?;
         self.ejected_until.store(0, Relaxed);
         Some(sender)
     }
@@ -183,7 +189,10 @@ impl Lease {
     pub(super) fn reuse(&mut self, now: Instant) -> bool {
         let mut pools = lock(&self.backend.shards[self.worker].pools);
         let pool = &mut pools[self.kind as usize];
-        let Some(index) = pool.iter().rposition(|(sender, expires)| now < *expires && sender.is_ready()) else { return false };
+        let Some(index) = pool.iter().rposition(|(sender, expires)| now < *expires && sender.is_ready())
+        else {
+            return false;
+        };
         self.sender = Some(match &mut pool[index] {
             (Sender::Http2(shared), expires) => {
                 *expires = now + self.kind.max_idle();

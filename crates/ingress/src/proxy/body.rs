@@ -48,13 +48,19 @@ impl Body for RequestBody {
     type Data = Bytes;
     type Error = BoxError;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { source: Some((body, upload)), remaining } = self.get_mut() else { return Poll::Ready(None) };
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Self { source: Some((body, upload)), remaining } = self.get_mut() else {
+            return Poll::Ready(None);
+        };
         let mut upload = lock(upload);
         if let Upload::Sent(at) = *upload {
             *upload = Upload::Waiting(at);
         }
-        let frame = ready!(Pin::new(body).poll_frame(cx)).transpose().inspect_err(|_| *upload = Upload::Broken)?;
+        let frame =
+            ready!(Pin::new(body).poll_frame(cx)).transpose().inspect_err(|_| *upload = Upload::Broken)?;
         let size = frame.as_ref().and_then(Frame::data_ref).map_or(0, |data| data.len() as u64);
         if size > *remaining {
             *upload = Upload::TooLarge;

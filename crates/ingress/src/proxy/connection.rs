@@ -45,10 +45,14 @@ pub(super) async fn serve(server: Arc<Server>, stream: std::net::TcpStream, clie
     }
 }
 
-async fn serve_http(server: &Server, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: Client) {
+async fn serve_http(
+    server: &Server,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    client: Client,
+) {
     let client = Arc::new(client);
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().header_read_timeout(None).max_header_size(MAX_HEADER_BYTES as usize).max_buf_size(2 * MAX_HEADER_BYTES as usize).writev(false);
+    builder.http1().header_read_timeout(None).max_buf_size(MAX_HEADER_BYTES as usize).writev(false);
     builder.http2().max_header_list_size(MAX_HEADER_BYTES).max_concurrent_streams(MAX_STREAMS);
     let service = service_fn(|request| request::handle(&server.table.load(), &server.log, &client, request));
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));

@@ -30,15 +30,21 @@ const MAX_REPLAYS: usize = 2;
 #[derive(Clone, Copy)]
 pub(super) struct Failure(pub(super) StatusCode, pub(super) &'static str);
 
-pub(super) const TOO_LARGE: Failure = Failure(StatusCode::PAYLOAD_TOO_LARGE, "the request body exceeds this domain's limit");
+pub(super) const TOO_LARGE: Failure =
+    Failure(StatusCode::PAYLOAD_TOO_LARGE, "the request body exceeds this domain's limit");
 const BAD_BODY: Failure = Failure(StatusCode::BAD_REQUEST, "the request body is incomplete or malformed");
 const STALLED: Failure = Failure(StatusCode::REQUEST_TIMEOUT, "the request body stalled");
 const NO_BACKEND: Failure = Failure(StatusCode::SERVICE_UNAVAILABLE, "the service has no running replica");
-const UNREACHABLE: Failure = Failure(StatusCode::BAD_GATEWAY, "no replica accepts connections on the configured port");
+const UNREACHABLE: Failure =
+    Failure(StatusCode::BAD_GATEWAY, "no replica accepts connections on the configured port");
 const BAD_RESPONSE: Failure = Failure(StatusCode::BAD_GATEWAY, "the replica sent no valid response");
 const TIMEOUT: Failure = Failure(StatusCode::GATEWAY_TIMEOUT, "the replica did not respond in time");
 
-pub(super) async fn send(route: &Route, mut request: Request<RequestBody>, record: &mut Record) -> Result<Response<Incoming>, Failure> {
+pub(super) async fn send(
+    route: &Route,
+    mut request: Request<RequestBody>,
+    record: &mut Record,
+) -> Result<Response<Incoming>, Failure> {
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let upload = request.body().upload();
     let limit = Duration::from_millis(route.domain.timeout_ms);
@@ -51,14 +57,20 @@ pub(super) async fn send(route: &Route, mut request: Request<RequestBody>, recor
                 (_, Some(Upload::TooLarge)) => return Err(TOO_LARGE),
                 (_, Some(Upload::Broken)) => return Err(BAD_BODY),
                 (Ok(result), _) => break result?,
-                (_, Some(Upload::Sent(at) | Upload::Waiting(at))) if at + limit > deadline => deadline = at + limit,
+                (_, Some(Upload::Sent(at) | Upload::Waiting(at))) if at + limit > deadline => {
+                    deadline = at + limit
+                }
                 (_, Some(Upload::Waiting(_))) => return Err(STALLED),
                 _ => return Err(TIMEOUT),
             }
         }
     };
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        tokio::spawn(tunnel(upgrade.ok_or(BAD_RESPONSE)?, hyper::upgrade::on(&mut response), record.client.clone()));
+        tokio::spawn(tunnel(
+            upgrade.ok_or(BAD_RESPONSE)?,
+            hyper::upgrade::on(&mut response),
+            record.client.clone(),
+        ));
     } else {
         headers::strip(response.headers_mut(), |_| false);
     }
@@ -66,7 +78,12 @@ pub(super) async fn send(route: &Route, mut request: Request<RequestBody>, recor
     Ok(response)
 }
 
-async fn attempts(route: &Route, mut request: Request<RequestBody>, record: &mut Record, upgrade: bool) -> Result<Response<Incoming>, Failure> {
+async fn attempts(
+    route: &Route,
+    mut request: Request<RequestBody>,
+    record: &mut Record,
+    upgrade: bool,
+) -> Result<Response<Incoming>, Failure> {
     let replayable = request.method().is_safe() && request.body().is_end_stream();
     let kind = match route.domain.h2c {
         true => Kind::Multiplexed,

@@ -30,7 +30,8 @@ impl Origin {
             origin.secure = scheme.eq_ignore_ascii_case(b"https");
         }
         // Entries to the left of the first untrusted address are the client's own claims.
-        for ip in tokens(headers, &FORWARDED_FOR).rev().map_while(|it| str::from_utf8(it).ok()?.parse().ok()) {
+        for ip in tokens(headers, &FORWARDED_FOR).rev().map_while(|it| str::from_utf8(it).ok()?.parse().ok())
+        {
             origin.ip = ip;
             if !table.trusts(ip) {
                 break;
@@ -40,7 +41,10 @@ impl Origin {
     }
 }
 
-fn tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl DoubleEndedIterator<Item = &'a [u8]> + use<'a> {
+fn tokens<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl DoubleEndedIterator<Item = &'a [u8]> + use<'a> {
     let values = headers.get_all(name).into_iter();
     values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
@@ -52,7 +56,8 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &[u8]) -> bool {
 /// The protocol that a request asks to switch to. Never h2c: requests inside that tunnel would bypass the proxy's checks.
 pub(super) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocol = headers.get(UPGRADE)?;
-    (has_token(headers, &CONNECTION, b"upgrade") && !has_token(headers, &UPGRADE, b"h2c")).then(|| protocol.clone())
+    (has_token(headers, &CONNECTION, b"upgrade") && !has_token(headers, &UPGRADE, b"h2c"))
+        .then(|| protocol.clone())
 }
 
 /// Removes hop-by-hop headers and those that `also` selects.
@@ -69,7 +74,16 @@ pub(super) fn strip(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
 }
 
 fn is_hop_by_hop(name: &str) -> bool {
-    matches!(name, "keep-alive" | "proxy-connection" | "proxy-authenticate" | "proxy-authorization" | "te" | "transfer-encoding" | "upgrade")
+    matches!(
+        name,
+        "keep-alive"
+            | "proxy-connection"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+    )
 }
 
 /// Request headers that a client may not pass to a backend. CGI-style servers treat `_` and `-` alike.
@@ -99,7 +113,9 @@ pub(super) fn forward(headers: &mut HeaderMap, client: &Client, origin: Origin, 
 /// HTTP/2 may split the cookie header; HTTP/1.1 allows only one.
 pub(super) fn join_cookies(headers: &mut HeaderMap) {
     let cookies: Vec<_> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
-    if cookies.len() > 1 && let Ok(joined) = HeaderValue::try_from(cookies.join(&b"; "[..])) {
+    if cookies.len() > 1
+        && let Ok(joined) = HeaderValue::try_from(cookies.join(&b"; "[..]))
+    {
         headers.insert(COOKIE, joined);
     }
 }

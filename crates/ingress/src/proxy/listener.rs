@@ -25,7 +25,9 @@ impl Workers {
         let start = |index| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
-            std::thread::Builder::new().name(format!("ingress-{index}")).spawn(move || runtime.block_on(stopped))?;
+            std::thread::Builder::new()
+                .name(format!("ingress-{index}"))
+                .spawn(move || runtime.block_on(stopped))?;
             Ok((handle, stop))
         };
         (0..count).map(start).collect::<io::Result<_>>().map(Self)
@@ -38,10 +40,16 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn open(ip: Option<IpAddr>, (port, tls): (u16, bool), server: &Arc<Server>, workers: &Arc<Workers>) -> io::Result<Self> {
+    pub(super) fn open(
+        ip: Option<IpAddr>,
+        (port, tls): (u16, bool),
+        server: &Arc<Server>,
+        workers: &Arc<Workers>,
+    ) -> io::Result<Self> {
         let socket = match ip {
             Some(ip) => bind((ip, port).into())?,
-            None => bind((Ipv6Addr::UNSPECIFIED, port).into()).or_else(|_| bind((Ipv4Addr::UNSPECIFIED, port).into()))?,
+            None => bind((Ipv6Addr::UNSPECIFIED, port).into())
+                .or_else(|_| bind((Ipv4Addr::UNSPECIFIED, port).into()))?,
         };
         let address = socket.local_addr()?;
         Ok(Self { address, task: tokio::spawn(accept(socket, tls, server.clone(), workers.clone())) })
@@ -68,7 +76,9 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }
     socket.set_reuse_address(true)?;
     socket.set_tcp_nodelay(true)?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SEND_TIMEOUT / 2).with_interval(SEND_TIMEOUT / 8))?;
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(SEND_TIMEOUT / 2).with_interval(SEND_TIMEOUT / 8),
+    )?;
     socket.set_tcp_user_timeout(Some(SEND_TIMEOUT))?;
     socket.bind(&address.into())?;
     socket.listen(4096)?;

@@ -41,7 +41,8 @@ impl Counters {
     }
 
     pub(super) fn total(&self, service: &ServiceId) -> ServiceTraffic {
-        let sum = |field: fn(&Shard) -> &AtomicU64| self.0.iter().map(|shard| field(shard).load(Relaxed)).sum();
+        let sum =
+            |field: fn(&Shard) -> &AtomicU64| self.0.iter().map(|shard| field(shard).load(Relaxed)).sum();
         ServiceTraffic {
             service_id: service.clone(),
             requests: sum(|it| &it.requests),
@@ -66,7 +67,15 @@ pub(super) struct Record {
 impl Record {
     pub(super) fn new(client: &Arc<Client>, log: Option<Box<Entry>>) -> Self {
         client.started.fetch_add(1, Relaxed);
-        Self { client: client.clone(), started: Instant::now(), log, lease: None, counters: None, status: CLIENT_CLOSED, bytes: 0 }
+        Self {
+            client: client.clone(),
+            started: Instant::now(),
+            log,
+            lease: None,
+            counters: None,
+            status: CLIENT_CLOSED,
+            bytes: 0,
+        }
     }
 
     pub(super) fn count_for(&mut self, service: &Arc<str>, counters: &Counters) {
@@ -76,7 +85,10 @@ impl Record {
         }
     }
 
-    pub(super) fn attach(mut self, response: Response<Either<Incoming, Full<Bytes>>>) -> Response<ResponseBody> {
+    pub(super) fn attach(
+        mut self,
+        response: Response<Either<Incoming, Full<Bytes>>>,
+    ) -> Response<ResponseBody> {
         self.status = response.status().as_u16();
         response.map(|source| ResponseBody { source, record: self })
     }
@@ -111,7 +123,10 @@ impl Body for ResponseBody {
     type Data = Bytes;
     type Error = BoxError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.source).poll_frame(cx));
         if let Some(Ok(frame)) = &frame {
             self.record.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);

@@ -44,7 +44,8 @@ pub(super) fn handle(
     async move {
         let response = match action {
             Ok(Action::Forward(route)) => {
-                let request = request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
+                let request =
+                    request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
                 match request.body().is_too_large() {
                     true => Err(TOO_LARGE),
                     false => forward::send(&route, request, &mut record).await.map(|it| it.map(Either::Left)),
@@ -75,15 +76,24 @@ fn text(status: StatusCode, body: String) -> Response<Either<Incoming, Full<Byte
     response
 }
 
-fn decide(table: &Table, origin: Origin, request: &mut Request<Incoming>, record: &mut Record) -> Result<Action, Failure> {
+fn decide(
+    table: &Table,
+    origin: Origin,
+    request: &mut Request<Incoming>,
+    record: &mut Record,
+) -> Result<Action, Failure> {
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
-    if request.method() == Method::CONNECT || codings.any(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+    if request.method() == Method::CONNECT
+        || codings.any(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked"))
+    {
         return Err(UNSUPPORTED);
     }
     let host = host(request).ok_or(BAD_HOST)?;
     let name = host_name(&host).ok_or(BAD_HOST)?;
     let (routes, path) = (table.routes(&name), request.uri().path());
-    if let Some(token) = challenge_token(path) && routes.iter().any(|route| route.domain.https) {
+    if let Some(token) = challenge_token(path)
+        && routes.iter().any(|route| route.domain.https)
+    {
         return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
     }
     let route = routes.iter().find(|route| route.matches(path)).ok_or(NO_ROUTE)?;
@@ -96,7 +106,10 @@ fn decide(table: &Table, origin: Origin, request: &mut Request<Incoming>, record
         let explicit = table.https_port != 443 && host.as_bytes().contains(&b':');
         let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-        return format!("https://{name}{port}{path}{query}").try_into().map(Action::Redirect).map_err(|_| BAD_PATH);
+        return format!("https://{name}{port}{path}{query}")
+            .try_into()
+            .map(Action::Redirect)
+            .map_err(|_| BAD_PATH);
     }
     let upgrade = headers::upgrade(request.headers()).filter(|_| !route.domain.h2c);
     headers::forward(request.headers_mut(), &record.client, origin, &host);
@@ -122,7 +135,8 @@ fn host_name(host: &HeaderValue) -> Option<Cow<'_, str>> {
     let host = host.to_str().ok()?;
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
     let name = name.strip_suffix('.').unwrap_or(name);
-    let valid = name.bytes().all(|it| is_token_byte(it) || it == b'.') && port.bytes().all(|it| it.is_ascii_digit());
+    let valid =
+        name.bytes().all(|it| is_token_byte(it) || it == b'.') && port.bytes().all(|it| it.is_ascii_digit());
     valid.then(|| match name.bytes().any(|it| it.is_ascii_uppercase()) {
         true => name.to_ascii_lowercase().into(),
         false => name.into(),
@@ -135,7 +149,8 @@ fn is_token_byte(byte: u8) -> bool {
 
 /// The token is echoed, so it is restricted to base64url.
 fn challenge_token(path: &str) -> Option<&str> {
-    path.strip_prefix(CHALLENGE_PATH).filter(|token| (1..=256).contains(&token.len()) && token.bytes().all(is_token_byte))
+    path.strip_prefix(CHALLENGE_PATH)
+        .filter(|token| (1..=256).contains(&token.len()) && token.bytes().all(is_token_byte))
 }
 
 /// Whether a backend could resolve the path to one outside the prefix that it was routed by.
@@ -156,7 +171,8 @@ fn retarget(request: &mut Request<Incoming>, domain: &Domain, host: HeaderValue)
         request.headers_mut().insert("x-forwarded-prefix", domain.path.as_str().try_into().ok()?);
     }
     if domain.h2c {
-        *request.uri_mut() = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target).build().ok()?;
+        *request.uri_mut() =
+            Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target).build().ok()?;
         *request.version_mut() = Version::HTTP_2;
         request.headers_mut().remove(HOST);
         return Some(());

@@ -57,11 +57,13 @@ impl Table {
 
     fn add_route(&mut self, route: &HttpRoute, old: &Self, workers: usize) {
         let backend = |upstream: &Upstream| {
-            let inherit = || old.backends.get(upstream).cloned().unwrap_or_else(|| Backend::new(upstream, workers));
+            let inherit =
+                || old.backends.get(upstream).cloned().unwrap_or_else(|| Backend::new(upstream, workers));
             self.backends.entry(upstream.clone()).or_insert_with(inherit).clone()
         };
         let backends = route.upstreams.iter().map(backend).collect();
-        let inherit = || old.counters.get(&route.service_id).cloned().unwrap_or_else(|| Counters::new(workers));
+        let inherit =
+            || old.counters.get(&route.service_id).cloned().unwrap_or_else(|| Counters::new(workers));
         let counters = self.counters.entry(route.service_id.clone()).or_insert_with(inherit).clone();
         let (domain, service) = (route.domain.clone(), route.service.as_str().into());
         let routes = self.routes.entry(domain.name.trim_start_matches('*').to_owned()).or_default();
@@ -69,7 +71,8 @@ impl Table {
     }
 
     fn add_certificate(&mut self, certificate: &Certificate, old: &Self) {
-        let load = || crate::certificate::load(&certificate.chain_pem, certificate.key_pem.expose()).map(Arc::new);
+        let load =
+            || crate::certificate::load(&certificate.chain_pem, certificate.key_pem.expose()).map(Arc::new);
         let loaded = old.keys.get(&certificate.id).cloned().map_or_else(load, Ok);
         for name in certificate.names.iter().map(|name| name.trim_start_matches('*')) {
             // An unusable certificate does not displace the one in use.
@@ -112,7 +115,8 @@ impl Route {
         let count = self.backends.len();
         let first = self.next.fetch_add(1, Relaxed).checked_rem(count)?;
         let mut untried = (first..count).chain(0..first).filter(|index| !failed.contains(index));
-        let index = untried.clone().find(|index| self.backends[*index].admits()).or_else(|| untried.next())?;
+        let index =
+            untried.clone().find(|index| self.backends[*index].admits()).or_else(|| untried.next())?;
         if index != first {
             // Otherwise the neighbour of an ejected backend would get twice its share.
             self.next.store(index + 1, Relaxed);

@@ -17,11 +17,12 @@ const NAME: &str = "127.0.0.1";
 fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
     let ((listener, ca), own) = (scripted(), self_signed("crt_ca", NAME));
     let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.expose().as_bytes()).unwrap());
+    let config =
+        rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.expose().as_bytes()).unwrap());
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
     let url = format!("https://{NAME}:{}/", ca.port);
     let directory = serde_json::json!({"newNonce": url, "newAccount": url, "newOrder": url}).to_string();

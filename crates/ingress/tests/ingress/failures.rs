@@ -28,7 +28,8 @@ async fn a_refusing_backend_is_skipped_and_ejected_until_it_is_the_last() {
 
 #[tokio::test]
 async fn only_safe_requests_are_replayed_after_they_were_sent() {
-    for (request, status) in [(GET, "200"), (POST, "502"), ("POST / HTTP/1.1\r\nHost: a.test\r\n\r\n", "502")] {
+    for (request, status) in [(GET, "200"), (POST, "502"), ("POST / HTTP/1.1\r\nHost: a.test\r\n\r\n", "502")]
+    {
         let (listener, crashing) = scripted();
         let it = Fixture::start(vec![route(plain("a.test", ""), &[&crashing, &echo("web")])]).await;
         let mut client = it.open(request).await;
@@ -81,21 +82,32 @@ async fn closing_lets_requests_finish() {
 
 #[tokio::test]
 async fn oversized_requests_are_rejected() {
-    let it = Fixture::start(vec![route(Domain { max_body_bytes: 4, ..plain("a.test", "") }, &[&echo("web")])]).await;
+    let it =
+        Fixture::start(vec![route(Domain { max_body_bytes: 4, ..plain("a.test", "") }, &[&echo("web")])])
+            .await;
     has(&read_all(it.open(POST).await).await, "200 OK");
     has(&it.get("a.test", "/", "Content-Length: 5\r\n").await, "HTTP/1.1 413");
-    has(&it.get("a.test", "/", "Transfer-Encoding: chunked\r\n\r\n5\r\nabcde\r\n0\r\n").await, "HTTP/1.1 413");
+    has(
+        &it.get("a.test", "/", "Transfer-Encoding: chunked\r\n\r\n5\r\nabcde\r\n0\r\n").await,
+        "HTTP/1.1 413",
+    );
     has(&it.get("a.test", "/", &"A: b\r\n".repeat(101)).await, "HTTP/1.1 431");
-    has(&it.get("a.test", "/", &format!("A: {}\r\n", "b".repeat(65_536))).await, "HTTP/1.1 431");
+    has(
+        &read_all(it.open(&format!("GET / HTTP/1.1\r\nA: {}", "b".repeat(65_536))).await).await,
+        "HTTP/1.1 431",
+    );
 }
 
 #[tokio::test]
 async fn silent_backends_and_clients_time_out() {
     let (_listener, silent) = scripted();
-    let it = Fixture::start(vec![route(Domain { timeout_ms: 1_000, ..plain("a.test", "") }, &[&silent])]).await;
+    let it =
+        Fixture::start(vec![route(Domain { timeout_ms: 1_000, ..plain("a.test", "") }, &[&silent])]).await;
     has(&it.get("a.test", "/", "").await, "HTTP/1.1 504");
     has(&it.get("a.test", "/", "Content-Length: 5\r\n").await, "HTTP/1.1 408");
-    let it = Fixture::with(Options { idle_timeout: Duration::from_millis(200), ..Options::default() }, Vec::new()).await;
+    let it =
+        Fixture::with(Options { idle_timeout: Duration::from_millis(200), ..Options::default() }, Vec::new())
+            .await;
     for partial in ["", "GET / HTTP/1.1\r\nHost: a"] {
         assert_eq!(read_all(it.open(partial).await).await, "");
     }

@@ -32,11 +32,13 @@ async fn http2_clients_reach_http1_backends() {
 async fn h2c_backends_stream_both_ways_with_trailers() {
     let it = Fixture::start(vec![route(Domain { h2c: true, ..plain("a.test", "") }, &[&echo("rpc")])]).await;
     has(&it.get("a.test", "/", "TE: trailers\r\n").await, r#""te": "trailers""#);
-    let (mut sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(it.open("").await)).await.unwrap();
+    let (mut sender, connection) =
+        handshake(TokioExecutor::new(), TokioIo::new(it.open("").await)).await.unwrap();
     tokio::spawn(connection);
     let (frames, mut queue) = tokio::sync::mpsc::unbounded_channel::<Result<Frame<Bytes>, Infallible>>();
     let body = StreamBody::new(futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx)));
-    let mut response = sender.send_request(Request::post("http://a.test/stream").body(body).unwrap()).await.unwrap();
+    let mut response =
+        sender.send_request(Request::post("http://a.test/stream").body(body).unwrap()).await.unwrap();
     for message in ["one", "two"] {
         frames.send(Ok(Frame::data(message.into()))).unwrap();
         assert_eq!(response.frame().await.unwrap().unwrap().into_data().unwrap(), message);
@@ -49,7 +51,8 @@ async fn h2c_backends_stream_both_ways_with_trailers() {
 #[tokio::test]
 async fn http1_bodies_stream_both_ways() {
     let it = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
-    let mut client = it.open("POST /stream HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n").await;
+    let mut client =
+        it.open("POST /stream HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n").await;
     for chunk in ["3\r\none\r\n", "3\r\ntwo\r\n", "0\r\n\r\n"] {
         send(&mut client, chunk).await;
         read_until(&mut client, chunk).await;
@@ -59,7 +62,9 @@ async fn http1_bodies_stream_both_ways() {
 #[tokio::test]
 async fn a_request_with_two_framings_is_forwarded_with_one() {
     let it = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
-    let seen = it.get("a.test", "/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n").await;
+    let seen = it
+        .get("a.test", "/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n")
+        .await;
     assert!(seen.ends_with(r#"b"abc""#) && !seen.contains(r#""content-length""#), "{seen}");
 }
 

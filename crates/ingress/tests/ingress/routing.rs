@@ -44,15 +44,33 @@ async fn http_redirects_to_https_except_for_challenges() {
 #[tokio::test]
 async fn forwarded_headers_come_only_from_the_proxy_and_trusted_proxies() {
     let mut it = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
-    let names = ["X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "X-Real-IP", "Keep-Alive", "Hop"];
+    let names = [
+        "X-Forwarded-For",
+        "X_Forwarded_For",
+        "X-Forwarded-Host",
+        "X-Forwarded-Port",
+        "Forwarded",
+        "X-Real-IP",
+        "Keep-Alive",
+        "Hop",
+    ];
     let forged = names.map(|name| format!("{name}: forged\r\n")).concat();
-    let seen = it.get("a.test", "/", &format!("{forged}Connection: close, hop, host, x-forwarded-for\r\n")).await;
+    let seen =
+        it.get("a.test", "/", &format!("{forged}Connection: close, hop, host, x-forwarded-for\r\n")).await;
     assert!(!seen.contains("forged"), "{seen}");
-    for header in [r#""x-forwarded-for": "127.0.0.1""#, r#""x-forwarded-proto": "http""#, r#""host": "a.test""#] {
+    for header in
+        [r#""x-forwarded-for": "127.0.0.1""#, r#""x-forwarded-proto": "http""#, r#""host": "a.test""#]
+    {
         has(&seen, header);
     }
     it.change(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
-    let seen = it.get("a.test", "/", "X-Forwarded-For: 192.0.2.1, 192.0.2.2, 127.0.0.9\r\nX-Forwarded-Proto: https\r\n").await;
+    let seen = it
+        .get(
+            "a.test",
+            "/",
+            "X-Forwarded-For: 192.0.2.1, 192.0.2.2, 127.0.0.9\r\nX-Forwarded-Proto: https\r\n",
+        )
+        .await;
     has(&seen, r#""x-forwarded-for": "192.0.2.2""#);
     has(&seen, r#""x-forwarded-proto": "https""#);
 }

@@ -34,7 +34,9 @@ impl Fixture {
         let mut config = Config::default();
         config.ingress.routes = routes;
         config.ingress.access_log = options.access_log.is_some();
-        let mut proxy = Proxy::start(Options { listen_ip: Some(Ipv4Addr::LOCALHOST.into()), workers: 1, ..options }).unwrap();
+        let mut proxy =
+            Proxy::start(Options { listen_ip: Some(Ipv4Addr::LOCALHOST.into()), workers: 1, ..options })
+                .unwrap();
         let [http, https] = proxy.apply(&config).await.map(Result::unwrap);
         Self { proxy, config, http, https }
     }
@@ -52,7 +54,11 @@ impl Fixture {
     }
 
     pub(crate) async fn get(&self, host: &str, path: &str, headers: &str) -> String {
-        read_all(self.open(&format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\r\n")).await).await
+        read_all(
+            self.open(&format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\r\n"))
+                .await,
+        )
+        .await
     }
 }
 
@@ -74,7 +80,14 @@ pub(crate) fn refusing() -> (TcpSocket, Upstream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = socket.local_addr().unwrap();
-    (socket, Upstream { replica_id: format!("rep_{}", address.port()).parse().unwrap(), ip: address.ip(), port: address.port() })
+    (
+        socket,
+        Upstream {
+            replica_id: format!("rep_{}", address.port()).parse().unwrap(),
+            ip: address.ip(),
+            port: address.port(),
+        },
+    )
 }
 
 /// A backend that the test plays itself.
@@ -105,7 +118,11 @@ pub(crate) fn echo(name: &'static str) -> Upstream {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-            tokio::spawn(builder.serve_connection(TokioIo::new(stream), hyper::service::service_fn(answer)).into_owned());
+            tokio::spawn(
+                builder
+                    .serve_connection(TokioIo::new(stream), hyper::service::service_fn(answer))
+                    .into_owned(),
+            );
         }
     });
     upstream
@@ -149,12 +166,17 @@ pub(crate) fn self_signed(id: &str, name: &str) -> Certificate {
     Certificate { id: id.parse().unwrap(), names: vec![name.to_owned()], chain_pem: made.cert.pem(), key_pem }
 }
 
-pub(crate) async fn tls(address: SocketAddr, name: &str, roots: &str) -> std::io::Result<TlsStream<TcpStream>> {
-    let mut config = rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(ingress::certificate::roots(roots).unwrap())
-        .with_no_client_auth();
+pub(crate) async fn tls(
+    address: SocketAddr,
+    name: &str,
+    roots: &str,
+) -> std::io::Result<TlsStream<TcpStream>> {
+    let mut config =
+        rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(ingress::certificate::roots(roots).unwrap())
+            .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     let stream = TcpStream::connect(address).await?;
     TlsConnector::from(Arc::new(config)).connect(name.to_owned().try_into().unwrap(), stream).await

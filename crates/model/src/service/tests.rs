@@ -15,6 +15,7 @@ fn small() -> ServiceSpec {
         update: Update { order: Order::StartFirst, deadline_ms: None },
         ports: Vec::new(),
         depends_on: Vec::new(),
+        domains: Vec::new(),
         one_shot: false,
         host_access: false,
         image_pins: BTreeMap::new(),

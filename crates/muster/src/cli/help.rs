@@ -14,6 +14,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "services",
             "projects",
             "deployments",
+            "domains",
+            "ingress",
             "secrets",
             "registries",
             "hosts",

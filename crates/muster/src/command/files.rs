@@ -171,7 +171,7 @@ fn standard_input() -> Result<String, Failure> {
     text(std::io::stdin().lock(), "standard input")
 }
 
-fn text(source: impl Read, what: &str) -> Result<String, Failure> {
+pub(super) fn text(source: impl Read, what: &str) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
     read.map_err(|error| unreadable(what, &error))?;
@@ -191,7 +191,7 @@ fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
     char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
 }
 
-fn unreadable(what: &str, error: &std::io::Error) -> Failure {
+pub(super) fn unreadable(what: &str, error: &std::io::Error) -> Failure {
     let kind = match error.kind() {
         std::io::ErrorKind::NotFound => Kind::NotFound,
         _ => Kind::Failed,

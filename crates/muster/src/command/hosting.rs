@@ -3,7 +3,9 @@
 
 mod deploy;
 mod deployments;
+mod domains;
 mod hosts;
+mod ingress;
 mod join;
 mod logs;
 mod projects;
@@ -20,7 +22,9 @@ use api::Client;
 
 pub(crate) use deploy::{deploy, diff};
 pub(crate) use deployments::deployments;
+pub(crate) use domains::domains;
 pub(crate) use hosts::hosts;
+pub(crate) use ingress::ingress;
 pub(crate) use logs::logs;
 pub(crate) use projects::projects;
 pub(crate) use registries::registries;

@@ -128,6 +128,11 @@ fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Dep
     for (place, item) in new.items.iter().enumerate() {
         insert_item(db, id, place, item)?;
     }
+    super::ingress::claim(
+        db.conn,
+        &new.project.id,
+        new.releases.iter().any(|it| !it.spec.domains.is_empty()),
+    )?;
     let mut told = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
     for (key, detail) in entry.after.iter().filter_map(|it| it.as_object()).flatten() {
         told[key] = detail.clone();

@@ -173,11 +173,11 @@ impl Services {
         let home = Wanted::at_home(world, ports);
         let mut placed = outline.clone();
         if placed.place(world, &self.host_views(&home).await?) {
-            return self.weighed(placed).await;
+            return self.weighed(super::domains::check(self, placed).await?).await;
         }
         let mut placed = outline;
         placed.place(world, &self.host_views(&home.everywhere()).await?);
-        self.weighed(placed).await
+        self.weighed(super::domains::check(self, placed).await?).await
     }
 }
 

@@ -59,6 +59,9 @@ fn details(planned: &Planned) -> Vec<String> {
     let mut lines: Vec<String> = planned.changes.iter().chain(&planned.spread).cloned().collect();
     if let Some(release) = planned.release.as_ref().filter(|_| planned.change != Change::Unchanged) {
         let spec = &release.spec;
+        if planned.change == Change::New {
+            lines.extend(spec.domains.iter().map(|it| format!("domain {}", scheduler::words::domain(it))));
+        }
         lines.extend(super::binds::describe(&spec.container));
         lines
             .extend(spec.host_access.then(|| format!("host access: {}", super::host_access::describe(spec))));

@@ -1,0 +1,83 @@
+//! The agent's part of ingress: it carries out certificate orders (REQ-10) and reports which backends netd's proxy uses.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host_drivers::netd;
+use host_proto::desired::{Acme, Ingress};
+use host_proto::id::CertificateId;
+use host_proto::message::{IngressStatus, Intervals, ToServer};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::handles::LinkHandle;
+
+const POLL: Duration = Duration::from_secs(1);
+
+pub(crate) struct IngressTask {
+    /// From the server only: orders in the cache may have moved to another host.
+    pub(crate) desired: watch::Receiver<Option<Ingress>>,
+    pub(crate) online: watch::Receiver<Option<Intervals>>,
+    pub(crate) netd: netd::Client,
+    pub(crate) link: LinkHandle,
+}
+
+impl IngressTask {
+    /// Runs until the link is gone.
+    pub(crate) async fn run(mut self) {
+        let mut orders = Orders::default();
+        let mut reported = None;
+        loop {
+            let active = self.desired.borrow().is_some() && self.online.borrow().is_some();
+            if active && let Ok(status) = self.netd.status().await {
+                let status = IngressStatus { backends: status.ingress.backends };
+                if reported.replace(status.clone()).as_ref() != Some(&status) {
+                    self.link.send(ToServer::IngressStatus(status));
+                }
+            }
+            tokio::select! {
+                changed = self.desired.changed() => {
+                    if changed.is_err() { return }
+                    // Every connection begins with a state, so this also repeats what a lost connection dropped.
+                    reported = None;
+                    orders.update(self.desired.borrow().as_ref().and_then(|it| it.acme.as_ref()));
+                    orders.results.values().flatten().for_each(|result| self.link.send(result.clone()));
+                }
+                Some(Ok((id, result))) = orders.running.join_next() => {
+                    if let Some(slot) = orders.results.get_mut(&id) {
+                        self.link.send(slot.insert(result).clone());
+                    }
+                }
+                () = tokio::time::sleep(POLL), if active => {}
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Orders {
+    /// Each open order, with its result once it has one.
+    results: BTreeMap<CertificateId, Option<ToServer>>,
+    running: JoinSet<(CertificateId, ToServer)>,
+}
+
+impl Orders {
+    fn update(&mut self, acme: Option<&Acme>) {
+        let Some(acme) = acme else {
+            *self = Self::default();
+            return;
+        };
+        self.results.retain(|id, _| acme.orders.iter().any(|order| order.cert_id == *id));
+        for order in &acme.orders {
+            self.results.entry(order.cert_id.clone()).or_insert_with(|| {
+                tracing::info!("ordering a certificate for {}", order.name);
+                let (acme, order) = (acme.clone(), order.clone());
+                self.running.spawn(async move {
+                    let result = ingress::acme::obtain(&acme, &order).await;
+                    (order.cert_id, result.map_or_else(ToServer::CertFailed, ToServer::CertIssued))
+                });
+                None
+            });
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Domains, ingress hosts and certificates. Every ingress host needs the routes of every project, so they are computed
+//! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
+
+mod certificates;
+pub(crate) mod routes;
+mod settings;
+mod snapshot;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host_proto::id::{HostId, ProjectId, ReplicaId};
+use host_proto::message::{CertFailed, CertIssued, IngressStatus};
+use model::UnixMillis;
+use model::hosting::{Phase, ProjectWorld, Replica};
+use scheduler::Step;
+use server_base::events::Hub;
+use server_base::secrets::Sealer;
+use server_base::{clock, lock};
+use store::hosting::ingress::{IngressRows, IngressWrite};
+use store::{AuditEntry, Store, StoreError};
+use tokio::sync::Notify;
+
+use self::snapshot::Snapshot;
+use crate::live::LiveHosts;
+
+/// How often deadlines and the reachability of hosts are checked.
+const TICK: Duration = Duration::from_secs(1);
+/// Changes within this time cause one rebuild.
+const COALESCE: Duration = Duration::from_millis(20);
+
+/// Writes, and the audit entry for them.
+type Changes = (Vec<IngressWrite>, Option<AuditEntry>);
+
+#[derive(Debug)]
+pub(crate) struct Ingress {
+    store: Store,
+    sealer: Sealer,
+    hub: Arc<Hub>,
+    live: Arc<LiveHosts>,
+    /// Also held from reading to writing ingress state.
+    snapshot: tokio::sync::Mutex<Option<Arc<Snapshot>>>,
+    stale: AtomicBool,
+    wake: Notify,
+    /// The projects in the snapshot. `None` until a rebuild completes, when any change may matter.
+    watched: Mutex<Option<BTreeSet<ProjectId>>>,
+    /// The backends that each ingress host last reported.
+    backends: Mutex<BTreeMap<HostId, BTreeSet<ReplicaId>>>,
+}
+
+impl Ingress {
+    pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
+        let (snapshot, stale, wake, watched, backends) = Default::default();
+        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, backends })
+    }
+
+    /// The background task.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            match self.snapshot().await {
+                Ok(snapshot) if snapshot.is_outdated(&self.live, clock::now()) => self.invalidate(),
+                Ok(_) => {}
+                Err(error) => tracing::error!("cannot update ingress routes: {error}"),
+            }
+            let _ = tokio::time::timeout(TICK, self.wake.notified()).await;
+            tokio::time::sleep(COALESCE).await;
+        }
+    }
+
+    pub(crate) fn invalidate(&self) {
+        self.stale.store(true, SeqCst);
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn project_changed(&self, id: &ProjectId) {
+        if lock(&self.watched).as_ref().is_none_or(|it| it.contains(id)) {
+            self.invalidate();
+        }
+    }
+
+    pub(crate) fn hosts_changed(&self) {
+        if lock(&self.watched).as_ref().is_none_or(|it| !it.is_empty()) {
+            self.invalidate();
+        }
+    }
+
+    /// The current snapshot. A rebuild notifies the hosts and consoles that it concerns.
+    pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, StoreError> {
+        let mut cached = self.snapshot.lock().await;
+        let fresh = !self.stale.swap(false, SeqCst) && lock(&self.watched).is_some();
+        if let Some(snapshot) = cached.as_ref().filter(|_| fresh) {
+            return Ok(snapshot.clone());
+        }
+        *lock(&self.watched) = None;
+        let new = Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live)).await?);
+        let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
+        *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
+        if let Some(old) = cached.replace(new.clone()).filter(|old| !old.serves_the_same(&new)) {
+            old.hosts.iter().chain(&new.hosts).for_each(|host| self.live.state_changed(&host.id));
+            self.hub.projects_changed(projects().map(|it| it.name.clone()));
+        }
+        Ok(new)
+    }
+
+    /// Stores what `decide` makes of the current state.
+    async fn update<E: From<StoreError>>(
+        &self,
+        decide: impl FnOnce(&IngressRows) -> Result<Changes, E>,
+    ) -> Result<(), E> {
+        let _exclusive = self.snapshot.lock().await;
+        let (writes, entry) = decide(&self.store.ingress().await?)?;
+        if !writes.is_empty() {
+            self.invalidate();
+            self.store.write_ingress(writes, entry).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles `cert_issued` and `cert_failed`.
+    pub(crate) async fn handle_result(
+        &self,
+        host: &HostId,
+        result: Result<CertIssued, CertFailed>,
+    ) -> Result<(), StoreError> {
+        self.update(|rows| Ok(certificates::conclude(rows, &self.sealer, host, result))).await
+    }
+
+    pub(crate) fn handle_status(&self, host: &HostId, status: IngressStatus) {
+        lock(&self.backends).insert(host.clone(), status.backends);
+    }
+
+    /// Withholds the stop of each replica that a reachable ingress host uses. A host that has not reported may use any.
+    pub(crate) async fn hold_stops(
+        &self,
+        step: &mut Step,
+        world: &ProjectWorld,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        if !world.replicas.iter().any(|it| it.phase == Phase::Draining) {
+            return Ok(());
+        }
+        let snapshot = self.snapshot().await?;
+        let backends = lock(&self.backends);
+        let user = |replica: &Replica| {
+            let routed = || snapshot.routes.iter().any(|it| it.service_id == replica.service_id);
+            let uses = |host: &HostId| backends.get(host).map_or_else(routed, |it| it.contains(&replica.id));
+            snapshot
+                .hosts
+                .iter()
+                .find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))
+                .map(|it| it.name.clone())
+        };
+        scheduler::ingress::hold_stops(step, world, now, user);
+        Ok(())
+    }
+}

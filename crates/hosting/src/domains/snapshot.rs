@@ -1,0 +1,145 @@
+//! What the ingress hosts serve at one moment, and each host's part of it. Keys stay sealed until they are sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use host_proto::DesiredState;
+use host_proto::desired::{Acme, AcmeOrder, Certificate, HttpRoute, Ingress};
+use host_proto::id::{CertificateId, HostId};
+use model::UnixMillis;
+use model::hosting::Host;
+use model::hosting::ingress::Order;
+use scheduler::Presence;
+use scheduler::certificates::{CertificateWorld, best, primary};
+use server_base::clock;
+use server_base::secrets::Sealer;
+use store::hosting::ingress::IngressRows;
+use store::{Store, StoreError};
+
+use super::certificates::{self, Account};
+use crate::live::LiveHosts;
+
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) rows: IngressRows,
+    /// The ingress hosts; none while there is no domain.
+    pub(super) hosts: Vec<Host>,
+    pub(super) primary: Option<HostId>,
+    pub(super) routes: Vec<HttpRoute>,
+    /// The names that each certificate is served for.
+    served: BTreeMap<CertificateId, Vec<String>>,
+    reachable: BTreeMap<HostId, bool>,
+    account: Option<Account>,
+    deadline: Option<UnixMillis>,
+}
+
+fn is_reachable(live: &LiveHosts, host: &HostId) -> bool {
+    live.presence(host) != Presence::Gone
+}
+
+/// The addresses that DNS should point to.
+pub(super) fn addresses(host: &Host) -> &[IpAddr] {
+    if host.facts.public_ips.is_empty() { &host.facts.private_ips } else { &host.facts.public_ips }
+}
+
+impl Snapshot {
+    /// Reads the store, after storing the certificate decisions that are due.
+    pub(super) async fn build(store: &Store, sealer: &Sealer, live: &LiveHosts) -> Result<Self, StoreError> {
+        loop {
+            let (rows, now) = (store.ingress().await?, clock::now());
+            let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
+            let reachable: BTreeMap<_, _> =
+                all.iter().map(|it| (it.id.clone(), is_reachable(live, &it.id))).collect();
+            let is_up = |host: &HostId| reachable.get(host) == Some(&true);
+            let hosts: Vec<Host> = scheduler::ingress::hosts(&all).into_iter().cloned().collect();
+            let routes = scheduler::ingress::routes(&rows.domains, |it| is_up(&it.host_id));
+            let routes: Vec<_> = routes.into_iter().map(|(_, route)| route).collect();
+            let names: BTreeSet<_> =
+                routes.iter().filter(|it| it.domain.https).map(|it| it.domain.name.as_str()).collect();
+            let candidates: Vec<_> = hosts.iter().map(|it| it.id.clone()).filter(is_up).collect();
+            let world = CertificateWorld {
+                names: &names,
+                certificates: &rows.certificates,
+                orders: &rows.orders,
+                directory: &rows.settings.acme_directory,
+                hosts: &candidates,
+            };
+            let writes: Vec<_> = world.decide(now).into_iter().map(certificates::to_write).collect();
+            if !writes.is_empty() {
+                store.write_ingress(writes, None).await?;
+                continue;
+            }
+            let mut served: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for name in &names {
+                if let Some(certificate) = best(&rows.certificates, name, now) {
+                    served.entry(certificate.id.clone()).or_default().push((*name).to_owned());
+                }
+            }
+            let account = if names.is_empty() { None } else { Account::load(store, sealer).await? };
+            let (deadline, primary) = (world.next_deadline(now), primary(&candidates, &rows.orders).cloned());
+            return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
+        }
+    }
+
+    pub(super) fn is_reachable(&self, host: &HostId) -> bool {
+        self.reachable.get(host) == Some(&true)
+    }
+
+    pub(super) fn is_outdated(&self, live: &LiveHosts, now: UnixMillis) -> bool {
+        self.deadline.is_some_and(|at| at <= now)
+            || self.reachable.iter().any(|(host, was)| is_reachable(live, host) != *was)
+    }
+
+    pub(super) fn serves_the_same(&self, other: &Self) -> bool {
+        (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
+            == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
+            && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
+    }
+
+    /// Adds routes and certificates to the desired state of an ingress host.
+    pub(crate) fn fill(&self, host: &HostId, sealer: &Sealer, state: &mut DesiredState) {
+        if !self.hosts.iter().any(|it| it.id == *host) {
+            return;
+        }
+        let settings = &self.rows.settings;
+        let ingress = Ingress {
+            http_port: settings.http_port,
+            https_port: settings.https_port,
+            access_log: settings.access_log,
+            trusted_proxies: settings.trusted_proxies.clone(),
+            acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
+            routes: self.routes.clone(),
+            acme: self.acme(host, sealer),
+        };
+        state
+            .firewall
+            .extend(state.networks.iter().filter_map(|it| scheduler::ingress::hairpin_rule(it, &ingress)));
+        state.ingress = Some(ingress);
+        state.certificates.extend(self.rows.certificates.iter().filter_map(|it| {
+            let names = self.served.get(&it.id)?.clone();
+            let key_pem = certificates::open(sealer, &it.sealed_as(), self.rows.keys.get(&it.id)?)?;
+            Some(Certificate { id: it.id.clone(), names, chain_pem: it.chain_pem.clone(), key_pem })
+        }));
+    }
+
+    /// A host gets the account key only while it has orders.
+    fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
+        let own = |order: &Order| {
+            let (id, _) = order.attempt.as_ref().filter(|(_, by)| by == host)?;
+            Some(AcmeOrder { cert_id: id.clone(), name: order.name.clone() })
+        };
+        let orders: Vec<_> = self.rows.orders.iter().filter_map(own).collect();
+        let (account, settings) =
+            (self.account.as_ref().filter(|_| !orders.is_empty())?, &self.rows.settings);
+        Some(Acme {
+            directory_url: settings.acme_directory.clone(),
+            ca_pem: settings.acme_ca_pem.clone(),
+            email: settings.acme_email.clone(),
+            account_key_pem: account.key(sealer)?,
+            // The CA connects to port 80, whichever port that is mapped to.
+            check_port: settings.dns_check.then_some(80),
+            addresses: self.hosts.iter().flat_map(addresses).copied().collect(),
+            orders,
+        })
+    }
+}

@@ -1,0 +1,131 @@
+//! Ingress state as the API shows it.
+
+use std::collections::BTreeMap;
+
+use api::ingress::{Domain, DomainCertificate, Ingress, IngressHost, IngressSettings, IngressTraffic};
+use host_proto::desired::{HttpRoute, Section};
+use model::hosting::Host;
+use model::hosting::ingress::{Certificate, Claim, Settings};
+use scheduler::certificates::{best, renew_at, unobtainable};
+use server_base::clock::{self, rfc3339};
+
+use super::snapshot::{Snapshot, addresses};
+use crate::live::LiveHosts;
+
+pub(super) fn domains(snapshot: &Snapshot) -> Vec<Domain> {
+    let routes = scheduler::ingress::routes(&snapshot.rows.domains, |it| snapshot.is_reachable(&it.host_id));
+    routes.iter().map(|(claim, route)| domain(snapshot, claim, route)).collect()
+}
+
+fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute) -> Domain {
+    let (spec, settings) = (claim.domain, &snapshot.rows.settings);
+    let (scheme, port, usual) =
+        if spec.https { ("https", settings.https_port, 443) } else { ("http", settings.http_port, 80) };
+    let port = if port == usual { String::new() } else { format!(":{port}") };
+    let mut domain = Domain {
+        name: spec.name.clone(),
+        path: if spec.path.is_empty() { "/".to_owned() } else { spec.path.clone() },
+        url: format!("{scheme}://{}{port}{}", spec.name, spec.path),
+        project: claim.project.project.name.clone(),
+        service: claim.service.name.clone(),
+        port: spec.port,
+        https: spec.https,
+        protocol: if spec.h2c { "h2c" } else { "http" }.to_owned(),
+        strip_path: spec.strip_path,
+        timeout_ms: spec.timeout_ms,
+        max_body_bytes: spec.max_body_bytes,
+        source: if claim.manual { "manual" } else { "compose" }.to_owned(),
+        backends: route.upstreams.len(),
+        certificate_state: "off".to_owned(),
+        ..Domain::default()
+    };
+    if spec.https {
+        add_certificate(snapshot, &mut domain);
+    }
+    if snapshot.primary.is_none() {
+        domain.error = Some("no ingress host is online; see `muster ingress status`".to_owned());
+    }
+    domain
+}
+
+fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {
+    let (rows, now) = (&snapshot.rows, clock::now());
+    let (served, directory) = (best(&rows.certificates, &domain.name, now), &rows.settings.acme_directory);
+    let due = served.is_none_or(|it| renew_at(it, directory) <= now);
+    if due {
+        let order = rows.orders.iter().find(|it| it.name == domain.name);
+        domain.error =
+            unobtainable(&domain.name, directory).map(str::to_owned).or_else(|| order?.error.clone());
+        domain.retry_at = order.filter(|it| it.attempt.is_none()).map(|it| rfc3339(it.due_at));
+    }
+    domain.certificate = served.map(certificate);
+    let state = match served {
+        None if domain.error.is_some() => "failed",
+        None => "pending",
+        Some(it) if it.not_after <= now => "expired",
+        Some(_) if due => "renewing",
+        Some(_) => "valid",
+    };
+    domain.certificate_state = state.to_owned();
+}
+
+pub(super) fn certificate(it: &Certificate) -> DomainCertificate {
+    DomainCertificate {
+        id: it.id.to_string(),
+        names: it.names.clone(),
+        source: if it.acme_directory.is_some() { "acme" } else { "uploaded" }.to_owned(),
+        issuer: it.issuer.clone(),
+        not_before: rfc3339(it.not_before),
+        not_after: rfc3339(it.not_after),
+    }
+}
+
+pub(super) fn ingress(snapshot: &Snapshot, all: &[Host], live: &LiveHosts) -> Ingress {
+    let mut traffic = BTreeMap::new();
+    for claim in snapshot.rows.domains.claims() {
+        let (project, service) = (claim.project.project.name.clone(), claim.service.name.clone());
+        traffic.insert(
+            claim.service.id.clone(),
+            IngressTraffic { project, service, ..IngressTraffic::default() },
+        );
+    }
+    let mut hosts = Vec::new();
+    for host in scheduler::ingress::hosts(all) {
+        let look = live.look(&host.id);
+        for counted in look.metrics.iter().flat_map(|it| &it.ingress) {
+            let Some(sum) = traffic.get_mut(&counted.service_id) else { continue };
+            sum.requests = sum.requests.saturating_add(counted.requests);
+            sum.client_errors = sum.client_errors.saturating_add(counted.client_errors);
+            sum.errors = sum.errors.saturating_add(counted.errors);
+        }
+        let mut failed = look.items.iter().filter(|it| {
+            it.section == Section::Certificates || it.id.starts_with("ingress") || it.id == "netd"
+        });
+        hosts.push(IngressHost {
+            id: host.id.to_string(),
+            name: host.name.clone(),
+            addresses: addresses(host).iter().map(ToString::to_string).collect(),
+            online: look.online,
+            primary: snapshot.primary.as_ref() == Some(&host.id),
+            error: failed.find_map(|it| Some(format!("{}: {}", it.name, it.error.as_ref()?))),
+        });
+    }
+    Ingress {
+        settings: settings(snapshot.rows.settings.clone()),
+        hosts,
+        traffic: traffic.into_values().collect(),
+    }
+}
+
+fn settings(it: Settings) -> IngressSettings {
+    IngressSettings {
+        http_port: it.http_port,
+        https_port: it.https_port,
+        access_log: it.access_log,
+        trusted_proxies: it.trusted_proxies,
+        acme_directory: it.acme_directory,
+        acme_email: it.acme_email,
+        acme_ca_pem: it.acme_ca_pem,
+        dns_check: it.dns_check,
+    }
+}

@@ -1,0 +1,155 @@
+//! Stored ingress state: settings, which service claims which domain, certificates and ACME orders.
+
+use host_proto::desired::Domain;
+use host_proto::id::{CertificateId, HostId, ServiceId};
+use serde::{Deserialize, Serialize};
+
+use super::{ProjectWorld, Service};
+use crate::time::UnixMillis;
+
+/// The default ACME directory.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// Settings of all ingress hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// Port for plain HTTP.
+    pub http_port: u16,
+    /// Port for HTTPS.
+    pub https_port: u16,
+    /// Whether requests are logged.
+    pub access_log: bool,
+    /// CIDR ranges of load balancers in front of the ingress hosts.
+    pub trusted_proxies: Vec<String>,
+    /// The CA's directory URL.
+    pub acme_directory: String,
+    /// Contact address of the ACME account.
+    pub acme_email: String,
+    /// Roots for the directory URL; the host's own when empty.
+    pub acme_ca_pem: String,
+    /// Whether a name must reach an ingress host before the CA is contacted.
+    pub dns_check: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            http_port: 80,
+            https_port: 443,
+            access_log: true,
+            trusted_proxies: Vec::new(),
+            acme_directory: LETS_ENCRYPT.to_owned(),
+            acme_email: String::new(),
+            acme_ca_pem: String::new(),
+            dns_check: true,
+        }
+    }
+}
+
+/// The projects that have domains.
+#[derive(Debug, Clone, Default)]
+pub struct Domains {
+    /// Every project that has or had one.
+    pub projects: Vec<ProjectWorld>,
+    /// Domains added outside Compose files.
+    pub manual: Vec<(ServiceId, Domain)>,
+}
+
+/// A service's claim on a domain.
+#[derive(Debug, Clone, Copy)]
+pub struct Claim<'a> {
+    /// The service's project.
+    pub project: &'a ProjectWorld,
+    /// The service.
+    pub service: &'a Service,
+    /// The domain.
+    pub domain: &'a Domain,
+    /// Whether it was added outside Compose files.
+    pub manual: bool,
+}
+
+impl Claim<'_> {
+    /// `project/service`.
+    pub fn owner(&self) -> String {
+        format!("{}/{}", self.project.project.name, self.service.name)
+    }
+}
+
+impl Domains {
+    /// All claims, for each service those of its current release, of the release being deployed, then manual ones. A domain
+    /// that a deployment gives up stays claimed until the deployment ends, because it may roll back.
+    pub fn claims(&self) -> Vec<Claim<'_>> {
+        let mut claims = Vec::new();
+        for project in &self.projects {
+            for service in &project.services {
+                let current = service.current.as_ref().and_then(|id| project.releases.get(id));
+                let next =
+                    project.wanted(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
+                let declared =
+                    current.into_iter().chain(next).flat_map(|it| &it.spec.domains).map(|it| (it, false));
+                let added = self.manual.iter().filter(|(id, _)| *id == service.id).map(|(_, it)| (it, true));
+                claims.extend(declared.chain(added).map(|(domain, manual)| Claim {
+                    project,
+                    service,
+                    domain,
+                    manual,
+                }));
+            }
+        }
+        claims
+    }
+}
+
+/// A certificate without its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Certificate {
+    /// Its identifier.
+    pub id: CertificateId,
+    /// Its DNS names.
+    pub names: Vec<String>,
+    /// The certificate and its intermediates.
+    pub chain_pem: String,
+    /// The issuer's distinguished name.
+    pub issuer: String,
+    /// The ACME directory that issued it; `None` if it was uploaded.
+    pub acme_directory: Option<String>,
+    /// Start of validity.
+    pub not_before: UnixMillis,
+    /// End of validity.
+    pub not_after: UnixMillis,
+    /// When it was stored.
+    pub created_at: UnixMillis,
+}
+
+impl Certificate {
+    /// Whether it names a domain exactly or by wildcard.
+    pub fn covers(&self, name: &str) -> bool {
+        let parent = name.split_once('.').map(|(_, parent)| parent);
+        self.names.iter().any(|own| own == name || (parent.is_some() && own.strip_prefix("*.") == parent))
+    }
+
+    /// The name that its key is sealed and stored under.
+    pub fn sealed_as(&self) -> String {
+        format!("ingress-certificate/{}", self.id)
+    }
+}
+
+/// The progress of obtaining a certificate for one name.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Order {
+    /// The DNS name.
+    pub name: String,
+    /// The open attempt and its host. Only that host's result for that identifier is accepted.
+    pub attempt: Option<(CertificateId, HostId)>,
+    /// When the open attempt times out, or else when the next one starts.
+    pub due_at: UnixMillis,
+    /// Before this, not even an operator can start an attempt.
+    pub limited_until: UnixMillis,
+    /// Failed attempts that involved the CA.
+    pub ca_failures: u32,
+    /// Attempts that failed in the DNS check.
+    pub check_failures: u32,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}

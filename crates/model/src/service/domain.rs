@@ -1,0 +1,83 @@
+//! Validation and defaults of a service's domains, shared by the Compose loader and the API.
+
+use std::collections::BTreeSet;
+
+pub use host_proto::desired::Domain;
+
+use super::{Protocol, ServiceSpec};
+
+/// Most domains of one service.
+pub const MAX_DOMAINS: usize = 100;
+const MAX_TIMEOUT_MS: u64 = 24 * 3_600_000;
+
+/// Reads `NAME` or `NAME/PATH` into a domain with default options.
+///
+/// # Errors
+/// What is wrong with the text.
+pub fn parse(text: &str) -> Result<Domain, String> {
+    let invalid =
+        |why: &str| Err(format!("invalid domain {:?}: {why}", text.chars().take(80).collect::<String>()));
+    let (name, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let (name, path) =
+        (name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase(), path.trim_end_matches('/'));
+    let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
+    let is_label = |it: &str| (1..=63).contains(&it.len()) && made_of(it, b"-") && it.trim_matches('-') == it;
+    let is_segment = |it: &str| !matches!(it, "" | "." | "..") && made_of(it, b"-._~@");
+    if name.contains(':') {
+        invalid("leave out the scheme and port; the container port is a separate option")
+    } else if !name.is_ascii() {
+        invalid("write an international name in Punycode (xn--)")
+    } else if name.len() > 253 || !labels.clone().all(is_label) {
+        invalid("expected a DNS name such as shop.example.com or *.example.com")
+    } else if labels.next_back().is_some_and(|last| last.bytes().all(|it| it.is_ascii_digit())) {
+        invalid("expected a DNS name, not an IP address")
+    } else if path.len() > 255 || !path.split('/').skip(1).all(is_segment) {
+        invalid("the path must be a prefix such as /api: at most 255 letters, digits and /-._~@")
+    } else {
+        Ok(Domain { name, path: path.to_owned(), ..Domain::default() })
+    }
+}
+
+fn made_of(text: &str, punctuation: &[u8]) -> bool {
+    text.bytes().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(&it))
+}
+
+/// Reads a protocol name; whether it is h2c.
+///
+/// # Errors
+/// When it is unknown.
+pub fn is_h2c(protocol: &str) -> Result<bool, String> {
+    match protocol {
+        "http" => Ok(false),
+        "h2c" | "grpc" => Ok(true),
+        _ => Err("the protocol must be http, h2c or grpc".to_owned()),
+    }
+}
+
+/// Checks a domain against its service and sets the port. The default is the service's only declared TCP port, else 80.
+///
+/// # Errors
+/// When an option is out of range, the port is ambiguous or the service has no address of its own.
+pub fn bind(domain: Domain, port: Option<u16>, spec: &ServiceSpec) -> Result<Domain, String> {
+    if let Some(mode) = spec.container.engine.network_mode() {
+        return Err(format!("a service with network_mode: {mode} cannot have a domain"));
+    }
+    if !(1..=MAX_TIMEOUT_MS).contains(&domain.timeout_ms) {
+        return Err("the timeout must be between 1ms and 24h".to_owned());
+    }
+    let exposed = spec.container.engine.config.get("ExposedPorts").and_then(|it| it.as_object());
+    let exposed =
+        exposed.into_iter().flatten().filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok());
+    let published = spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp).map(|it| it.container);
+    let declared: BTreeSet<u16> = published.chain(exposed).collect();
+    let port = match (port, declared.first()) {
+        (Some(0), _) => return Err("the port must be between 1 and 65535".to_owned()),
+        (Some(port), _) => port,
+        (None, Some(only)) if declared.len() == 1 => *only,
+        (None, Some(_)) if !declared.contains(&80) => {
+            return Err(format!("the service has several ports; set the port of {domain}"));
+        }
+        (None, _) => 80,
+    };
+    Ok(Domain { port, ..domain })
+}

@@ -1,0 +1,106 @@
+//! `muster domains`.
+
+use api::Client;
+use api::ingress::{Domain, NewDomain};
+
+use super::{or_dash, parts};
+use crate::cli::ingress::{DomainsAdd, DomainsArgs, DomainsVerb, Listing};
+use crate::cli::{Consent, Global};
+use crate::command::consent::agree;
+use crate::command::rollout::duration;
+use crate::command::runtime;
+use crate::context::client;
+use crate::failure::{Failure, Kind};
+use crate::output::{self, safe};
+
+pub(crate) fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            DomainsVerb::List(args) => list(&args, global).await,
+            DomainsVerb::Add(args) => add(args, global).await,
+            DomainsVerb::Rm { domain, consent, connection } => {
+                remove(&client(&connection, global)?, &domain, consent).await
+            }
+            DomainsVerb::Retry { domain, connection } => {
+                client(&connection, global)?.retry_domain(&domain).await?;
+                output::line("Ordering the certificate; see `muster domains list` for the result.")
+            }
+        }
+    })
+}
+
+async fn list(args: &Listing, global: &Global) -> Result<(), Failure> {
+    let list = client(&args.connection, global)?.domains().await?;
+    output::value(
+        args.output.format,
+        &list,
+        || table(&list.items),
+        || list.items.iter().map(Domain::id).collect(),
+    )
+}
+
+fn table(domains: &[Domain]) -> String {
+    if domains.is_empty() {
+        return "No domains yet. Add one: muster domains add NAME PROJECT/SERVICE".to_owned();
+    }
+    let row = |it: &Domain| {
+        vec![
+            safe(&it.url),
+            safe(&format!("{}/{}:{}", it.project, it.service, it.port)),
+            it.backends.to_string(),
+            safe(&it.source),
+            safe(&it.certificate_state),
+            or_dash(it.certificate.as_ref().and_then(|it| it.not_after.get(..10))),
+        ]
+    };
+    let mut text = output::table(
+        &["url", "service", "backends", "source", "certificate", "expires"],
+        domains.iter().map(row),
+    );
+    for domain in domains {
+        let Some(error) = &domain.error else { continue };
+        let retry = domain.retry_at.as_ref().map(|at| format!(". Next attempt: {at}")).unwrap_or_default();
+        text += "\n\n";
+        text += &safe(&format!("{}: {error}{retry}", domain.id()));
+    }
+    text
+}
+
+async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
+    let (project, service) = parts(&args.service, "service")?;
+    let domain = model::service::domain::parse(&args.domain).map_err(Failure::usage)?;
+    let new = NewDomain {
+        name: domain.name,
+        project: project.to_owned(),
+        service: service.to_owned(),
+        path: Some(domain.path),
+        port: args.port,
+        https: Some(!args.no_https),
+        protocol: Some(args.protocol),
+        strip_path: Some(args.strip_path),
+        timeout_ms: Some(duration("timeout", &args.timeout)?.as_millis().try_into().unwrap_or(u64::MAX)),
+        max_body_bytes: Some(args.max_body_size),
+    };
+    let client = client(&args.listing.connection, global)?;
+    let addresses: Vec<_> = client.ingress().await?.hosts.into_iter().flat_map(|it| it.addresses).collect();
+    let added = client.add_domain(&new).await?;
+    let text = || {
+        let hint =
+            format!("Point the DNS records of {} to: {}", added.name, or_dash(Some(&addresses.join(", "))));
+        format!("{}\n\n{}", table(std::slice::from_ref(&added)), safe(&hint))
+    };
+    output::value(args.listing.output.format, &added, text, || vec![added.id()])
+}
+
+async fn remove(client: &Client, text: &str, consent: Consent) -> Result<(), Failure> {
+    let id = model::service::domain::parse(text).map_err(Failure::usage)?.to_string();
+    let found = client.domains().await?.items.into_iter().find(|it| it.id() == id);
+    let domain = found.ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("domain {id:?} not found; see `muster domains list`"))
+    })?;
+    if agree(consent, &safe(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)))? {
+        client.remove_domain(&domain.name, &domain.path).await?;
+        output::line(&format!("domain/{id} removed"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! `muster ingress`: status, settings and certificates.
+
+use std::path::Path;
+
+use api::ingress::{CertificateUpload, DomainCertificate, Ingress, IngressChange};
+
+use super::{or_dash, page};
+use crate::cli::Global;
+use crate::cli::ingress::{CertificatesVerb, IngressArgs, IngressSet, IngressVerb, Listing};
+use crate::command::consent::agree;
+use crate::command::{files, runtime};
+use crate::context::client;
+use crate::failure::{Failure, Kind};
+use crate::output::{self, safe};
+
+pub(crate) fn ingress(args: IngressArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            IngressVerb::Status(args) => print(&args, &client(&args.connection, global)?.ingress().await?),
+            IngressVerb::Set(args) => set(args, global).await,
+            IngressVerb::Certificates(verb) => certificates(verb, global).await,
+        }
+    })
+}
+
+async fn set(args: IngressSet, global: &Global) -> Result<(), Failure> {
+    let roots = |path: String| if path.is_empty() { Ok(path) } else { read(path.as_ref()) };
+    let change = IngressChange {
+        http_port: args.http_port,
+        https_port: args.https_port,
+        access_log: args.access_log,
+        trusted_proxies: args.trusted_proxies,
+        acme_directory: args.acme_directory,
+        acme_email: args.acme_email,
+        acme_ca_pem: args.acme_ca.map(roots).transpose()?,
+        dns_check: args.dns_check,
+    };
+    print(&args.listing, &client(&args.listing.connection, global)?.change_ingress(&change).await?)
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let name = path.display().to_string();
+    files::text(std::fs::File::open(path).map_err(|error| files::unreadable(&name, &error))?, &name)
+}
+
+fn print(args: &Listing, ingress: &Ingress) -> Result<(), Failure> {
+    output::value(
+        args.output.format,
+        ingress,
+        || status(ingress),
+        || ingress.hosts.iter().map(|it| it.name.clone()).collect(),
+    )
+}
+
+fn status(Ingress { settings, hosts, traffic }: &Ingress) -> String {
+    let mut parts = vec![page(&[
+        ("ports", format!("{} (HTTP), {} (HTTPS)", settings.http_port, settings.https_port)),
+        ("access log", settings.access_log.to_string()),
+        ("trusted proxies", or_dash(Some(&settings.trusted_proxies.join(", ")))),
+        ("ACME directory", safe(&settings.acme_directory)),
+        ("ACME email", or_dash(Some(&settings.acme_email))),
+        ("DNS check", settings.dns_check.to_string()),
+    ])];
+    let rows = hosts.iter().map(|it| {
+        let state = if it.online { it.error.as_deref().unwrap_or("online") } else { "offline" };
+        vec![
+            safe(&it.name),
+            safe(&it.addresses.join(", ")),
+            or_dash(it.primary.then_some("primary")),
+            safe(state),
+        ]
+    });
+    parts.push(match hosts.is_empty() {
+        true => "No ingress hosts. Add a host, upgrade its agent, or check the `ingress` labels.".to_owned(),
+        false => output::table(&["host", "addresses", "role", "state"], rows),
+    });
+    let rows = traffic.iter().map(|it| {
+        vec![
+            safe(&format!("{}/{}", it.project, it.service)),
+            it.requests.to_string(),
+            it.client_errors.to_string(),
+            it.errors.to_string(),
+        ]
+    });
+    parts.extend((!traffic.is_empty()).then(|| output::table(&["service", "requests", "4xx", "5xx"], rows)));
+    parts.join("\n\n")
+}
+
+async fn certificates(verb: CertificatesVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        CertificatesVerb::List(args) => {
+            let list = client(&args.connection, global)?.domain_certificates().await?;
+            output::value(
+                args.output.format,
+                &list,
+                || table(&list.items),
+                || list.items.iter().map(|it| it.id.clone()).collect(),
+            )
+        }
+        CertificatesVerb::Upload { chain, key, listing } => {
+            let chain_pem = read(&chain)?;
+            let upload = CertificateUpload {
+                key_pem: key.as_deref().map_or_else(|| Ok(chain_pem.clone()), read)?,
+                chain_pem,
+            };
+            let stored = client(&listing.connection, global)?.upload_domain_certificate(&upload).await?;
+            output::value(
+                listing.output.format,
+                &stored,
+                || table(std::slice::from_ref(&stored)),
+                || vec![stored.id.clone()],
+            )
+        }
+        CertificatesVerb::Rm { id, consent, connection } => {
+            let client = client(&connection, global)?;
+            let found = client.domain_certificates().await?.items.into_iter().find(|it| it.id == id);
+            let missing = format!("certificate {id:?} not found; see `muster ingress certificates list`");
+            let names = safe(&found.ok_or(Failure::new(Kind::NotFound, missing))?.names.join(", "));
+            if agree(
+                consent,
+                &format!("Delete the certificate for {names}. HTTPS fails until it is replaced."),
+            )? {
+                client.remove_domain_certificate(&id).await?;
+                output::line(&format!("certificate/{id} removed"))?;
+            }
+            Ok(())
+        }
+    }
+}
+
+fn table(certificates: &[DomainCertificate]) -> String {
+    if certificates.is_empty() {
+        return "No certificates yet.".to_owned();
+    }
+    let rows = certificates.iter().map(|it| {
+        [&it.id, &it.names.join(", "), &it.source, &it.issuer, &it.not_after].map(|text| safe(text)).to_vec()
+    });
+    output::table(&["id", "names", "source", "issuer", "expires"], rows)
+}

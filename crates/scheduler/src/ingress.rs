@@ -1,0 +1,108 @@
+//! Ingress decisions: which hosts run the proxy, where each domain leads, and when a drained backend may stop.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host_proto::desired::{
+    Action, Chain, Egress, FirewallRule, HttpRoute, Ingress, Network, PortRange, Protocol, Upstream, Where,
+};
+use model::UnixMillis;
+use model::hosting::ingress::{Claim, Domains};
+use model::hosting::{Host, Phase, ProjectWorld, Replica};
+
+use crate::step::{Change, Step};
+
+/// The host label that selects ingress hosts.
+const LABEL: &str = "ingress";
+/// Longest wait for ingress hosts to release a replica. A host that has died is offline before this ends.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
+const RECHECK: Duration = Duration::from_millis(250);
+
+/// The ingress hosts, oldest first: those labelled `ingress=true`, or without any such host all but `ingress=false`.
+pub fn hosts(all: &[Host]) -> Vec<&Host> {
+    let labelled = |host: &Host, value| host.labels.get(LABEL).is_some_and(|it| it == value);
+    let explicit = all.iter().any(|host| labelled(host, "true"));
+    let selected = |host: &&Host| if explicit { labelled(host, "true") } else { !labelled(host, "false") };
+    let mut hosts: Vec<_> = all.iter().filter(|host| host.facts.ingress).filter(selected).collect();
+    hosts.sort_by_key(|host| &host.id);
+    hosts
+}
+
+/// One route per domain, with the claim that it follows. While a deployment moves a domain, a claim with backends wins.
+pub fn routes<'a>(
+    domains: &'a Domains,
+    is_reachable: impl Fn(&Replica) -> bool,
+) -> Vec<(Claim<'a>, HttpRoute)> {
+    let mut routes: BTreeMap<_, (Claim<'a>, HttpRoute)> = BTreeMap::new();
+    for claim in domains.claims() {
+        let upstreams = upstreams(&claim, &is_reachable);
+        if routes
+            .get(&claim.domain.key())
+            .is_none_or(|(_, first)| first.upstreams.is_empty() && !upstreams.is_empty())
+        {
+            let route = HttpRoute {
+                domain: claim.domain.clone(),
+                service_id: claim.service.id.clone(),
+                service: claim.owner(),
+                upstreams,
+            };
+            routes.insert(claim.domain.key(), (claim, route));
+        }
+    }
+    routes.into_values().collect()
+}
+
+/// The healthy replicas, or all serving ones if none is healthy. Each is reached on the port of its own release.
+fn upstreams(claim: &Claim<'_>, is_reachable: impl Fn(&Replica) -> bool) -> Vec<Upstream> {
+    let replicas = claim.project.replicas_of(&claim.service.id);
+    let serving: Vec<_> = replicas.filter(|it| it.phase == Phase::Serving && is_reachable(it)).collect();
+    let any_ready = serving.iter().any(|it| it.is_ready());
+    let upstream = |replica: &Replica| {
+        let own =
+            claim.project.release_of(replica)?.spec.domains.iter().find(|it| it.key() == claim.domain.key());
+        let ip = replica.addresses.first()?.ip.into();
+        Some(Upstream { replica_id: replica.id.clone(), ip, port: own.unwrap_or(claim.domain).port })
+    };
+    serving.into_iter().filter(|it| it.is_ready() || !any_ready).filter_map(upstream).collect()
+}
+
+/// Lets containers that may reach the internet also reach the domains that their own host serves.
+pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule> {
+    (network.egress == Egress::Allow).then_some(FirewallRule {
+        id: format!("fwr_ingress-{}", network.bridge).parse().ok()?,
+        chain: Chain::HostIn,
+        action: Action::Accept,
+        proto: Some(Protocol::Tcp),
+        src: Where::Network(network.id.clone()),
+        dst: Where::Any,
+        ports: [ingress.http_port, ingress.https_port]
+            .map(|port| PortRange { first: port, last: port })
+            .into(),
+        comment: String::new(),
+    })
+}
+
+/// Keeps draining replicas running while `user` names an ingress host that uses them. The last replica of a service is not
+/// held, because its domain is down until a replacement runs.
+pub fn hold_stops(
+    step: &mut Step,
+    world: &ProjectWorld,
+    now: UnixMillis,
+    user: impl Fn(&Replica) -> Option<String>,
+) {
+    for replica in world.replicas.iter().filter(|it| it.phase == Phase::Draining) {
+        let stop = Change::Phase { replica_id: replica.id.clone(), phase: Phase::Removing };
+        if step.changes.contains(&stop)
+            && now < replica.phase_since.after(RELEASE_TIMEOUT)
+            && world.replicas_of(&replica.service_id).any(|it| it.phase == Phase::Serving)
+            && let Some(host) = user(replica)
+        {
+            step.changes.retain(|it| *it != stop);
+            step.waits.insert(
+                replica.service_id.clone(),
+                format!("the ingress on {host} to drain replica {}", replica.number),
+            );
+            step.look_at = step.look_at.into_iter().chain([now.after(RECHECK)]).min();
+        }
+    }
+}
