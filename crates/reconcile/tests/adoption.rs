@@ -374,3 +374,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn state_7_domains_and_certificates_that_a_restored_server_does_not_know_stay() {
+    let before = serde_json::json!({
+        "epoch": "a", "generation": 1,
+        "ingress": {"routes": [{"domain": {"name": "a.test"}, "service_id": "svc_1", "service": "shop/web",
+            "upstreams": [{"replica_id": "rep_remote", "ip": "10.208.1.2", "port": 80}]}]},
+        "certificates": [{"id": "crt_1", "names": ["a.test"], "chain_pem": "", "key_pem": ""}],
+    });
+    let (before, own) = (serde_json::from_value(before).unwrap(), DesiredState::empty("b", 1));
+    let rest = unclaimed(&before, &own).unwrap();
+    assert_eq!(unclaimed(&rest, &before), None);
+    let served = with_unclaimed(&own, &rest, Some(&[]), |_| false).state;
+    assert_eq!((served.ingress, served.certificates), (before.ingress, before.certificates));
+}

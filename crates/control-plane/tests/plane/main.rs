@@ -12,6 +12,7 @@ mod compose;
 mod config_secrets;
 mod configs;
 mod console;
+mod domains;
 mod enrolment;
 mod events;
 mod excess;
