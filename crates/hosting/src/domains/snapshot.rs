@@ -9,7 +9,6 @@ use host_proto::id::{CertificateId, HostId};
 use model::UnixMillis;
 use model::hosting::Host;
 use model::hosting::ingress::Order;
-use scheduler::Presence;
 use scheduler::certificates::{CertificateWorld, best, primary};
 use server_base::clock;
 use server_base::secrets::Sealer;
@@ -33,10 +32,6 @@ pub(crate) struct Snapshot {
     deadline: Option<UnixMillis>,
 }
 
-fn is_reachable(live: &LiveHosts, host: &HostId) -> bool {
-    live.presence(host) != Presence::Gone
-}
-
 /// The addresses that DNS should point to.
 pub(super) fn addresses(host: &Host) -> &[IpAddr] {
     if host.facts.public_ips.is_empty() { &host.facts.private_ips } else { &host.facts.public_ips }
@@ -49,7 +44,7 @@ impl Snapshot {
             let (rows, now) = (store.ingress().await?, clock::now());
             let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
             let reachable: BTreeMap<_, _> =
-                all.iter().map(|it| (it.id.clone(), is_reachable(live, &it.id))).collect();
+                all.iter().map(|it| (it.id.clone(), live.is_reachable(&it.id))).collect();
             let is_up = |host: &HostId| reachable.get(host) == Some(&true);
             let hosts: Vec<Host> = scheduler::ingress::hosts(&all).into_iter().cloned().collect();
             let routes = scheduler::ingress::routes(&rows.domains, |it| is_up(&it.host_id));
@@ -87,7 +82,7 @@ impl Snapshot {
 
     pub(super) fn is_outdated(&self, live: &LiveHosts, now: UnixMillis) -> bool {
         self.deadline.is_some_and(|at| at <= now)
-            || self.reachable.iter().any(|(host, was)| is_reachable(live, host) != *was)
+            || self.reachable.iter().any(|(host, was)| live.is_reachable(host) != *was)
     }
 
     pub(super) fn serves_the_same(&self, other: &Self) -> bool {
