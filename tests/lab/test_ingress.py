@@ -80,9 +80,42 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
     equal(ca.orders(), 1, "orders")
 
 
+@starts_first
+def test_req_10_h6_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(world: World) -> None:
+    cluster = Cluster(world, 3)
+    ca, (first, second, third) = Pebble(cluster), cluster.hosts
+    cluster.until_meshed()
+    ca.point(NAME, second.ip)  # the first host orders, so another one gets the challenge
+    deploy(cluster, "v1")
+    ca.until_domain(NAME, "valid")
+    update_loses_nothing(cluster, ca)
+
+    def reaches_every_replica(visitor: Visitor) -> None:
+        def probe() -> bool:
+            answers = {visitor.ask("/cgi-bin/who") for _ in range(6)}
+            equal(sum('"v2"' in it for it in answers), len(cluster.hosts), f"replicas behind {visitor.host.name}: {answers}")
+            return True
+
+        wait_for("all replicas", probe, 90, pause=0.5)
+
+    visitors = [Visitor(cluster, ca.trust, host, NAME) for host in (first, second)]
+    for visitor in visitors:
+        reaches_every_replica(visitor)
+        visitor.start()
+    third.kill()
+    for visitor in visitors:
+        visitor.until_more(100)
+    cluster.plane.stop()
+    third.boot()
+    reaches_every_replica(Visitor(cluster, ca.trust, third, NAME))
+    for visitor in visitors:
+        equal(visitor.finish(), {"v2"}, "answers while a backend host is down")
+    equal(ca.orders(), 1, "orders")
+
+
 @full_only
 def test_certificates_are_renewed_and_a_new_primary_takes_over(world: World) -> None:
-    cluster = Cluster(world, 2)
+    cluster = Cluster(world, 2, flags=["--host-offline-after", "10s"])
     ca, (first, second) = Pebble(cluster, lifetime=30), cluster.hosts
     ca.point(NAME, second.ip)
     deploy(cluster, "v1")

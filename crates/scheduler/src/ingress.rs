@@ -1,6 +1,7 @@
 //! Ingress decisions: which hosts run the proxy, where each domain leads, and when a drained backend may stop.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use host_proto::desired::{
@@ -29,13 +30,14 @@ pub fn hosts(all: &[Host]) -> Vec<&Host> {
 }
 
 /// One route per domain, with the claim that it follows. While a deployment moves a domain, a claim with backends wins.
+/// `address` is `None` for a replica that cannot be reached.
 pub fn routes<'a>(
     domains: &'a Domains,
-    is_reachable: impl Fn(&Replica) -> bool,
+    address: impl Fn(&Replica) -> Option<Ipv4Addr>,
 ) -> Vec<(Claim<'a>, HttpRoute)> {
     let mut routes: BTreeMap<_, (Claim<'a>, HttpRoute)> = BTreeMap::new();
     for claim in domains.claims() {
-        let upstreams = upstreams(&claim, &is_reachable);
+        let upstreams = upstreams(&claim, &address);
         if routes
             .get(&claim.domain.key())
             .is_none_or(|(_, first)| first.upstreams.is_empty() && !upstreams.is_empty())
@@ -53,14 +55,14 @@ pub fn routes<'a>(
 }
 
 /// The healthy replicas, or all serving ones if none is healthy. Each is reached on the port of its own release.
-fn upstreams(claim: &Claim<'_>, is_reachable: impl Fn(&Replica) -> bool) -> Vec<Upstream> {
+fn upstreams(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Vec<Upstream> {
     let replicas = claim.project.replicas_of(&claim.service.id);
-    let serving: Vec<_> = replicas.filter(|it| it.phase == Phase::Serving && is_reachable(it)).collect();
+    let serving: Vec<_> = replicas.filter(|it| it.phase == Phase::Serving && address(it).is_some()).collect();
     let any_ready = serving.iter().any(|it| it.is_ready());
     let upstream = |replica: &Replica| {
         let own =
             claim.project.release_of(replica)?.spec.domains.iter().find(|it| it.key() == claim.domain.key());
-        let ip = replica.addresses.first()?.ip.into();
+        let ip = address(replica)?.into();
         Some(Upstream { replica_id: replica.id.clone(), ip, port: own.unwrap_or(claim.domain).port })
     };
     serving.into_iter().filter(|it| it.is_ready() || !any_ready).filter_map(upstream).collect()

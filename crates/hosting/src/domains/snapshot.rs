@@ -1,15 +1,16 @@
 //! What the ingress hosts serve at one moment, and each host's part of it. Keys stay sealed until they are sent.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use host_proto::DesiredState;
 use host_proto::desired::{Acme, AcmeOrder, Certificate, HttpRoute, Ingress};
 use host_proto::id::{CertificateId, HostId};
 use model::UnixMillis;
-use model::hosting::Host;
 use model::hosting::ingress::Order;
+use model::hosting::{Host, Replica};
 use scheduler::certificates::{CertificateWorld, best, primary};
+use scheduler::mesh::Topology;
 use server_base::clock;
 use server_base::secrets::Sealer;
 use store::hosting::ingress::IngressRows;
@@ -24,12 +25,18 @@ pub(crate) struct Snapshot {
     /// The ingress hosts; none while there is no domain.
     pub(super) hosts: Vec<Host>,
     pub(super) primary: Option<HostId>,
+    /// Before the mesh translates addresses for a particular host.
     pub(super) routes: Vec<HttpRoute>,
     /// The names that each certificate is served for.
     served: BTreeMap<CertificateId, Vec<String>>,
     reachable: BTreeMap<HostId, bool>,
     account: Option<Account>,
     deadline: Option<UnixMillis>,
+}
+
+/// A replica's address on its own host.
+pub(super) fn own_address(replica: &Replica) -> Option<Ipv4Addr> {
+    replica.addresses.first().map(|it| it.ip)
 }
 
 /// The addresses that DNS should point to.
@@ -47,7 +54,9 @@ impl Snapshot {
                 all.iter().map(|it| (it.id.clone(), live.is_reachable(&it.id))).collect();
             let is_up = |host: &HostId| reachable.get(host) == Some(&true);
             let hosts: Vec<Host> = scheduler::ingress::hosts(&all).into_iter().cloned().collect();
-            let routes = scheduler::ingress::routes(&rows.domains, |it| is_up(&it.host_id));
+            let routes = scheduler::ingress::routes(&rows.domains, |it| {
+                own_address(it).filter(|_| is_up(&it.host_id))
+            });
             let routes: Vec<_> = routes.into_iter().map(|(_, route)| route).collect();
             let names: BTreeSet<_> =
                 routes.iter().filter(|it| it.domain.https).map(|it| it.domain.name.as_str()).collect();
@@ -92,18 +101,20 @@ impl Snapshot {
     }
 
     /// Adds routes and certificates to the desired state of an ingress host.
-    pub(crate) fn fill(&self, host: &HostId, sealer: &Sealer, state: &mut DesiredState) {
+    pub(crate) fn fill(&self, host: &HostId, sealer: &Sealer, topology: &Topology, state: &mut DesiredState) {
         if !self.hosts.iter().any(|it| it.id == *host) {
             return;
         }
         let settings = &self.rows.settings;
+        let address = |it: &Replica| topology.replica_ip(host, it).filter(|_| self.is_reachable(&it.host_id));
+        let routes = scheduler::ingress::routes(&self.rows.domains, address);
         let ingress = Ingress {
             http_port: settings.http_port,
             https_port: settings.https_port,
             access_log: settings.access_log,
             trusted_proxies: settings.trusted_proxies.clone(),
             acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
-            routes: self.routes.clone(),
+            routes: routes.into_iter().map(|(_, route)| route).collect(),
             acme: self.acme(host, sealer),
         };
         state

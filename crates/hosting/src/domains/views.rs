@@ -9,11 +9,13 @@ use model::hosting::ingress::{Certificate, Claim, Settings};
 use scheduler::certificates::{best, renew_at, unobtainable};
 use server_base::clock::{self, rfc3339};
 
-use super::snapshot::{Snapshot, addresses};
+use super::snapshot::{Snapshot, addresses, own_address};
 use crate::live::LiveHosts;
 
 pub(super) fn domains(snapshot: &Snapshot) -> Vec<Domain> {
-    let routes = scheduler::ingress::routes(&snapshot.rows.domains, |it| snapshot.is_reachable(&it.host_id));
+    let routes = scheduler::ingress::routes(&snapshot.rows.domains, |it| {
+        own_address(it).filter(|_| snapshot.is_reachable(&it.host_id))
+    });
     routes.iter().map(|(claim, route)| domain(snapshot, claim, route)).collect()
 }
 

@@ -42,7 +42,7 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown(id),
         });
-        self.ingress.snapshot().await?.fill(id, &self.sealer, &mut state);
+        self.ingress.snapshot().await?.fill(id, &self.sealer, &self.topology.get(), &mut state);
         Ok(Some((state, ways)))
     }
 

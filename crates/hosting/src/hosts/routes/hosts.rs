@@ -152,6 +152,7 @@ pub(super) async fn remove(
         HostRemoved::Removed(host, projects) => {
             live.forget(&host.id, &format!("removed by {}", caller.name()));
             context.hub.hosts_changed([host.id.to_string()]);
+            context.services.ingress.hosts_changed();
             projects.into_iter().for_each(|project| context.services.look_at(project));
             Ok(StatusCode::NO_CONTENT)
         }
