@@ -236,7 +236,6 @@ pub(crate) fn usable(cached: &Cached) -> Told {
         for state in std::iter::once(&mut known.state).chain(&mut known.unclaimed) {
             let state = Arc::make_mut(state);
             state.replicas.clear();
-            state.certificates.clear();
         }
     }
     known
