@@ -60,15 +60,29 @@ class Proxy:
 
     def cpu_seconds(self) -> float:
         process = self.process
-        folders = [process] if isinstance(process, str) else [f"/proc/{pid}" for pid in (process.pid, *descendants(process.pid))]
-        stats = [pathlib.Path(folder, "stat").read_text().rpartition(")")[2].split() for folder in folders]
-        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
+        folders = (
+            [process]
+            if isinstance(process, str)
+            else [f"/proc/{pid}" for pid in (process.pid, *descendants(process.pid))]
+        )
+        stats = [
+            pathlib.Path(folder, "stat").read_text().rpartition(")")[2].split()
+            for folder in folders
+        ]
+        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf(
+            "SC_CLK_TCK"
+        )
 
 
 def nginx(world: World, name: str, namespace: str, workers: int, http: str) -> Child:
     config = world.folder / f"{name}.conf"
-    config.write_text(NGINX.format(workers=workers, pid=config.with_suffix(".pid"), http=http))
-    child: Child = world.start(name, ["nsenter", f"--net={namespace}", "nginx", "-e", "stderr", "-c", str(config)])
+    config.write_text(
+        NGINX.format(workers=workers, pid=config.with_suffix(".pid"), http=http)
+    )
+    child: Child = world.start(
+        name,
+        ["nsenter", f"--net={namespace}", "nginx", "-e", "stderr", "-c", str(config)],
+    )
     return child
 
 
@@ -80,44 +94,99 @@ def start(cluster: Cluster) -> list[Proxy]:
     # A P-256 key, like that of the fallback certificate that the ingress serves here.
     cert, key = self_signed(world.folder, "bench", f"DNS:bench.test,DNS:{host.ip}")
     values = {"backend": network["IPAddress"], "cert": cert, "key": key}
-    nginx(world, "backend", cluster.namespace("bench", "web"), 1, f"server {{ listen 80; return 200 {'x' * 1024}; }}")
+    nginx(
+        world,
+        "backend",
+        cluster.namespace("bench", "web"),
+        1,
+        f"server {{ listen 80; return 200 {'x' * 1024}; }}",
+    )
     caddyfile = world.folder / "Caddyfile"
     caddyfile.write_text(CADDY.format(**values))
-    caddy = ["nsenter", f"--net={host.netns}", "env", f"HOME={world.folder}", "caddy", "run", "--config", str(caddyfile)]
+    caddy = [
+        "nsenter",
+        f"--net={host.netns}",
+        "env",
+        f"HOME={world.folder}",
+        "caddy",
+        "run",
+        "--config",
+        str(caddyfile),
+    ]
     workers = min(len(os.sched_getaffinity(0)), 16)
     return [
-        Proxy("Muster", {"http": 80, "https": 443}, f"/proc/{host.pid}/root/proc/{host.unit_pid('muster-netd')}"),
+        Proxy(
+            "Muster",
+            {"http": 80, "https": 443},
+            f"/proc/{host.pid}/root/proc/{host.unit_pid('muster-netd')}",
+        ),
         Proxy("Caddy", {"http": 9080, "https": 9443}, world.start("caddy", caddy)),
-        Proxy("nginx", {"http": 8080, "https": 8443}, nginx(world, "nginx", host.netns, workers, NGINX_PROXY.format(**values))),
+        Proxy(
+            "nginx",
+            {"http": 8080, "https": 8443},
+            nginx(world, "nginx", host.netns, workers, NGINX_PROXY.format(**values)),
+        ),
     ]
 
 
 def measure(cluster: Cluster, proxy: Proxy, scheme: str, seconds: int) -> float:
-    target = ["-H", "Host: bench.test", f"{scheme}://{cluster.hosts[0].ip}:{proxy.ports[scheme]}/"]
+    target = [
+        "-H",
+        "Host: bench.test",
+        f"{scheme}://{cluster.hosts[0].ip}:{proxy.ports[scheme]}/",
+    ]
     curl = cluster.lab.client("curl", "-fsk", "--noproxy", "*", *target)
-    wait_for(f"{proxy.name} to serve {scheme}", lambda: subprocess.run(curl, capture_output=True, check=False).stdout, pause=0.3)
+    wait_for(
+        f"{proxy.name} to serve {scheme}",
+        lambda: subprocess.run(curl, capture_output=True, check=False).stdout,
+        pause=0.3,
+    )
     before = proxy.cpu_seconds()
-    report = subprocess.check_output(cluster.lab.client("wrk", "-t1", "-c64", f"-d{seconds}s", "--timeout", "10s", *target), text=True)
-    check("Non-2xx" not in report and "Socket errors" not in report, f"{proxy.name} failed requests: {report}")
-    return int(re.findall(r"(\d+) requests in", report)[0]) / (proxy.cpu_seconds() - before)
+    report = subprocess.check_output(
+        cluster.lab.client(
+            "wrk", "-t1", "-c64", f"-d{seconds}s", "--timeout", "10s", *target
+        ),
+        text=True,
+    )
+    check(
+        "Non-2xx" not in report and "Socket errors" not in report,
+        f"{proxy.name} failed requests: {report}",
+    )
+    return int(re.findall(r"(\d+) requests in", report)[0]) / (
+        proxy.cpu_seconds() - before
+    )
 
 
 def main() -> None:
-    if missing := [tool for tool in ("caddy", "nginx", "wrk", "openssl") if not shutil.which(tool)]:
+    if missing := [
+        tool for tool in ("caddy", "nginx", "wrk", "openssl") if not shutil.which(tool)
+    ]:
         print(f"skipped: ingress: {', '.join(missing)} not installed")
         return
     rounds, seconds = (1, 2) if "--quick" in sys.argv else (5, 3)
     with World("bench") as world:
         cluster = Cluster(world, 1, os.environ["LAB_ENGINE"])
         proxies = start(cluster)
-        print(f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx |")
+        print(
+            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx |"
+        )
         print("|---|--:|--:|--:|--:|--:|")
         for scheme in ("http", "https"):
-            results = [{it.name: measure(cluster, it, scheme, seconds) for it in proxies} for _ in range(rounds)]
-            cells = [f"{statistics.median(result[it.name] for result in results):,.0f}" for it in proxies]
+            results = [
+                {it.name: measure(cluster, it, scheme, seconds) for it in proxies}
+                for _ in range(rounds)
+            ]
+            cells = [
+                f"{statistics.median(result[it.name] for result in results):,.0f}"
+                for it in proxies
+            ]
             for name, target in TARGETS.items():
-                ratio = statistics.median(result["Muster"] / result[name] for result in results)
-                cells.append(f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})")
+                ratio = statistics.median(
+                    result["Muster"] / result[name] for result in results
+                )
+                cells.append(
+                    f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})"
+                )
             print(f"| {scheme.upper()} | {' | '.join(cells)} |")
 
 

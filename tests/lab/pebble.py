@@ -20,9 +20,29 @@ ACME, MANAGEMENT, DNS_MANAGEMENT = 14000, 15000, 8055
 def self_signed(folder: pathlib.Path, name: str, alt_name: str) -> tuple[str, str]:
     """Paths of a new certificate and its key."""
     cert, key = str(folder / f"{name}.crt"), str(folder / f"{name}.key")
-    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}"]
-    extensions = ["-addext", f"subjectAltName={alt_name}", "-addext", "basicConstraints=CA:FALSE"]
-    subprocess.run([*command, *extensions, "-out", cert, "-keyout", key], check=True, capture_output=True)
+    command = [
+        "openssl",
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-subj",
+        f"/CN={name}",
+    ]
+    extensions = [
+        "-addext",
+        f"subjectAltName={alt_name}",
+        "-addext",
+        "basicConstraints=CA:FALSE",
+    ]
+    subprocess.run(
+        [*command, *extensions, "-out", cert, "-keyout", key],
+        check=True,
+        capture_output=True,
+    )
     return cert, key
 
 
@@ -34,42 +54,107 @@ class Pebble:
         world, client = cluster.world, cluster.lab.client
         cert, key = self_signed(world.folder, "pebble", f"IP:{wire.CLIENT}")
         config = world.folder / "pebble.json"
-        listen = {"listenAddress": f"{wire.CLIENT}:{ACME}", "managementListenAddress": f"{wire.CLIENT}:{MANAGEMENT}"}
-        settings = {"certificate": cert, "privateKey": key, "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": lifetime}
+        listen = {
+            "listenAddress": f"{wire.CLIENT}:{ACME}",
+            "managementListenAddress": f"{wire.CLIENT}:{MANAGEMENT}",
+        }
+        settings = {
+            "certificate": cert,
+            "privateKey": key,
+            "httpPort": 80,
+            "tlsPort": 443,
+            "certificateValidityPeriod": lifetime,
+        }
         config.write_text(json.dumps({"pebble": listen | settings}))
-        unused = [f"-{flag}=" for flag in ("http01", "https01", "tlsalpn01", "defaultIPv4", "defaultIPv6")]
-        world.start("dns", client("pebble-challtestsrv", f"-dns01={wire.CLIENT}:53", *unused))
-        no_chance = ["PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"]
-        self.child = world.start("pebble", client("env", *no_chance, "pebble", f"-config={config}", f"-dnsserver={wire.CLIENT}:53"))
-        self.trust = ssl.create_default_context(cadata=self._curl("--cacert", cert, f"https://{wire.CLIENT}:{MANAGEMENT}/roots/0"))
+        unused = [
+            f"-{flag}="
+            for flag in ("http01", "https01", "tlsalpn01", "defaultIPv4", "defaultIPv6")
+        ]
+        world.start(
+            "dns", client("pebble-challtestsrv", f"-dns01={wire.CLIENT}:53", *unused)
+        )
+        no_chance = [
+            "PEBBLE_VA_NOSLEEP=1",
+            "PEBBLE_WFE_NONCEREJECT=0",
+            "PEBBLE_AUTHZREUSE=0",
+        ]
+        self.child = world.start(
+            "pebble",
+            client(
+                "env",
+                *no_chance,
+                "pebble",
+                f"-config={config}",
+                f"-dnsserver={wire.CLIENT}:53",
+            ),
+        )
+        self.trust = ssl.create_default_context(
+            cadata=self._curl(
+                "--cacert", cert, f"https://{wire.CLIENT}:{MANAGEMENT}/roots/0"
+            )
+        )
         directory = f"https://{wire.CLIENT}:{ACME}/dir"
-        cluster.plane.must("ingress", "set", "--acme-directory", directory, "--acme-ca", cert, "--acme-email", "ops@example.com")
+        cluster.plane.must(
+            "ingress",
+            "set",
+            "--acme-directory",
+            directory,
+            "--acme-ca",
+            cert,
+            "--acme-email",
+            "ops@example.com",
+        )
 
     def _curl(self, *argv: str) -> str:
-        command = self.cluster.lab.client("curl", "-fsS", "--noproxy", "*", "--retry", "60", "--retry-delay", "1", "--retry-connrefused", *argv)
-        return subprocess.run(command, check=True, capture_output=True, text=True).stdout
+        command = self.cluster.lab.client(
+            "curl",
+            "-fsS",
+            "--noproxy",
+            "*",
+            "--retry",
+            "60",
+            "--retry-delay",
+            "1",
+            "--retry-connrefused",
+            *argv,
+        )
+        return subprocess.run(
+            command, check=True, capture_output=True, text=True
+        ).stdout
 
     def point(self, name: str, address: str) -> None:
         for action in ("clear-a", "add-a"):
-            self._curl("-d", json.dumps({"host": name, "addresses": [address]}), f"http://{wire.CLIENT}:{DNS_MANAGEMENT}/{action}")
+            self._curl(
+                "-d",
+                json.dumps({"host": name, "addresses": [address]}),
+                f"http://{wire.CLIENT}:{DNS_MANAGEMENT}/{action}",
+            )
 
     def orders(self) -> int:
         return sum("Added order" in line for line in self.child.lines)
 
     def until_domain(self, name: str, state: str, seconds: int = 90) -> Json:
         def probe() -> Json:
-            domain: Json = next(it for it in self.cluster.plane.api("GET", "/api/v1/domains")["items"] if it["name"] == name)
+            domain: Json = next(
+                it
+                for it in self.cluster.plane.api("GET", "/api/v1/domains")["items"]
+                if it["name"] == name
+            )
             check(domain["certificate_state"] == state, str(domain))
             return domain
 
-        found: Json = wait_for(f"certificate of {name} to be {state}", probe, seconds, pause=0.2)
+        found: Json = wait_for(
+            f"certificate of {name} to be {state}", probe, seconds, pause=0.2
+        )
         return found
 
 
 class Visitor:
     """Requests a domain from one ingress host over a verified keep-alive connection. It never retries."""
 
-    def __init__(self, cluster: Cluster, trust: ssl.SSLContext, host: Host, name: str) -> None:
+    def __init__(
+        self, cluster: Cluster, trust: ssl.SSLContext, host: Host, name: str
+    ) -> None:
         self.cluster, self.trust, self.host, self.name = cluster, trust, host, name
         self.connection = http.client.HTTPConnection(name)
         self.certificate: bytes | None = None
@@ -83,7 +168,9 @@ class Visitor:
             if self.connection.sock is None:
                 [tcp] = sockets.make(self.cluster.lab.wire.path)
                 tcp.connect((self.host.ip, 443))
-                self.connection.sock = tls = self.trust.wrap_socket(tcp, server_hostname=self.name)
+                self.connection.sock = tls = self.trust.wrap_socket(
+                    tcp, server_hostname=self.name
+                )
                 self.certificate = tls.getpeercert(binary_form=True)
             self.connection.request(method, path)
             response = self.connection.getresponse()
@@ -113,7 +200,9 @@ class Visitor:
 
     def until_more(self, count: int) -> None:
         goal = self.answers.copy().total() + count
-        wait_for(f"{count} more responses", lambda: self.answers.copy().total() >= goal, 90)
+        wait_for(
+            f"{count} more responses", lambda: self.answers.copy().total() >= goal, 90
+        )
 
     def finish(self) -> set[str]:
         """Stops the load and returns the distinct answers."""

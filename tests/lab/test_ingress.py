@@ -27,14 +27,23 @@ configs:
 
 
 def deploy(cluster: Cluster, version: str) -> None:
-    cluster.plane.deployed("shop", APP.format(version=version, replicas=len(cluster.hosts)))
+    cluster.plane.deployed(
+        "shop", APP.format(version=version, replicas=len(cluster.hosts))
+    )
 
 
 def update_loses_nothing(cluster: Cluster, ca: Pebble) -> None:
-    quick = [Visitor(cluster, ca.trust, host, NAME).until("v1").start() for host in cluster.hosts]
+    quick = [
+        Visitor(cluster, ca.trust, host, NAME).until("v1").start()
+        for host in cluster.hosts
+    ]
     slow = []
     for _ in range(4):
-        slow.append(Visitor(cluster, ca.trust, cluster.hosts[-1], NAME).start("/cgi-bin/slow", "POST"))
+        slow.append(
+            Visitor(cluster, ca.trust, cluster.hosts[-1], NAME).start(
+                "/cgi-bin/slow", "POST"
+            )
+        )
         quick[0].until_more(30)
     deploy(cluster, "v2")
     for visitor in slow:
@@ -46,7 +55,9 @@ def update_loses_nothing(cluster: Cluster, ca: Pebble) -> None:
 
 
 @starts_first
-def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_loss(world: World) -> None:
+def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_loss(
+    world: World,
+) -> None:
     cluster = Cluster(world, 1)
     ca, plane, [host] = Pebble(cluster), cluster.plane, cluster.hosts
     ca.point(NAME, wire.CLIENT)
@@ -62,16 +73,32 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
     cert, key = self_signed(world.folder, "own", "DNS:*.own.test")
     plane.must("ingress", "certificates", "upload", cert, key)
     plane.must("domains", "add", "*.own.test", "shop/web")
-    plane.must("domains", "add", "plain.test/app", "shop/web", "--no-https", "--strip-path")
+    plane.must(
+        "domains", "add", "plain.test/app", "shop/web", "--no-https", "--strip-path"
+    )
     update_loses_nothing(cluster, ca)
-    page = cluster.inside("shop", "web", "wget", "-qO-", "--header", "Host: plain.test", f"http://{host.ip}/app")
+    page = cluster.inside(
+        "shop",
+        "web",
+        "wget",
+        "-qO-",
+        "--header",
+        "Host: plain.test",
+        f"http://{host.ip}/app",
+    )
     equal(page.strip(), "v2", "a container's request to its own host's ingress")
 
-    visitor = Visitor(cluster, ssl.create_default_context(cafile=cert), host, "a.own.test").start()
+    visitor = Visitor(
+        cluster, ssl.create_default_context(cafile=cert), host, "a.own.test"
+    ).start()
     host.kill_unit(AGENT, stay=True)
     visitor.until_more(10)
     host.start_unit(AGENT)
-    wait_for("request counts", lambda: plane.api("GET", "/api/v1/ingress")["traffic"][0]["requests"] > 0, pause=0.3)
+    wait_for(
+        "request counts",
+        lambda: plane.api("GET", "/api/v1/ingress")["traffic"][0]["requests"] > 0,
+        pause=0.3,
+    )
     visitor.until_more(10)
     equal(visitor.finish(), {"v2"}, "answers while the agent restarts")
     host.run("grep", "-q", '"service":"shop/web"', "/var/lib/5050/access.log")
@@ -81,11 +108,15 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
 
 
 @starts_first
-def test_req_10_h6_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(world: World) -> None:
+def test_req_10_h6_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(
+    world: World,
+) -> None:
     cluster = Cluster(world, 3)
     ca, (first, second, third) = Pebble(cluster), cluster.hosts
     cluster.until_meshed()
-    ca.point(NAME, second.ip)  # the first host orders, so another one gets the challenge
+    ca.point(
+        NAME, second.ip
+    )  # the first host orders, so another one gets the challenge
     deploy(cluster, "v1")
     ca.until_domain(NAME, "valid")
     update_loses_nothing(cluster, ca)
@@ -93,7 +124,11 @@ def test_req_10_h6_h65_three_hosts_serve_https_through_an_update_a_power_cut_and
     def reaches_every_replica(visitor: Visitor) -> None:
         def probe() -> bool:
             answers = {visitor.ask("/cgi-bin/who") for _ in range(6)}
-            equal(sum('"v2"' in it for it in answers), len(cluster.hosts), f"replicas behind {visitor.host.name}: {answers}")
+            equal(
+                sum('"v2"' in it for it in answers),
+                len(cluster.hosts),
+                f"replicas behind {visitor.host.name}: {answers}",
+            )
             return True
 
         wait_for("all replicas", probe, 90, pause=0.5)
@@ -129,7 +164,15 @@ def test_certificates_are_renewed_and_a_new_primary_takes_over(world: World) -> 
     renewed = served()
     cluster.plane.until_host(first.name, "offline", 150)
     wait_for("a renewal by the new primary", lambda: served() != renewed, 90, pause=1)
-    equal([it["name"] for it in cluster.plane.api("GET", "/api/v1/ingress")["hosts"] if it["primary"]], [second.name], "primary")
+    equal(
+        [
+            it["name"]
+            for it in cluster.plane.api("GET", "/api/v1/ingress")["hosts"]
+            if it["primary"]
+        ],
+        [second.name],
+        "primary",
+    )
 
     # Without the check, the CA's own reason is shown and its limits apply.
     cluster.plane.must("ingress", "set", "--dns-check", "false")
@@ -137,4 +180,7 @@ def test_certificates_are_renewed_and_a_new_primary_takes_over(world: World) -> 
     cluster.plane.must("domains", "add", "lost.test", "shop/web")
     error = ca.until_domain("lost.test", "failed")["error"]
     check("the CA cannot connect" in error, error)
-    check("rate limits" in cluster.plane.tool("domains", "retry", "lost.test")[2], "a retry must be refused")
+    check(
+        "rate limits" in cluster.plane.tool("domains", "retry", "lost.test")[2],
+        "a retry must be refused",
+    )
