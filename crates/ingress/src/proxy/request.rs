@@ -41,6 +41,9 @@ pub(super) fn handle(
     let origin = Origin::of(table, client, request.headers());
     let mut record = Record::new(client, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
     let action = decide(table, origin, &mut request, &mut record);
+    // In HTTP/2, hyper would send a body in response to HEAD.
+    let head = request.method() == Method::HEAD;
+    let text = move |status, body| text(status, if head { String::new() } else { body });
     async move {
         let response = match action {
             Ok(Action::Forward(route)) => {

@@ -26,6 +26,10 @@ async fn http2_clients_reach_http1_backends() {
     for part in ["<web POST /x>", r#""host": "a.test""#, "a=1; b=2", r#"proto": "https""#, "payload"] {
         has(str::from_utf8(&seen).unwrap(), part);
     }
+    let head = Request::head("https://unknown.test/").body(Full::default()).unwrap();
+    let response = sender.send_request(head).await.unwrap();
+    assert_eq!(response.status(), 404);
+    assert!(response.collect().await.unwrap().to_bytes().is_empty());
 }
 
 #[tokio::test]
