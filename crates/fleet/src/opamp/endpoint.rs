@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
+use model::trust::{Denied, Presented};
 use model::{ServerEpoch, SessionEpoch, Transport, UnixMillis};
-use opamp_proto::Part;
+use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{
     Agent, CloseReason, ConnectRequest, Direction, Disconnect, Handler, Overload, Refusal, Rejection,
     StatusReport,
@@ -19,13 +20,17 @@ use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store, StoreError};
 
+use super::Origin;
 use super::outgoing::Outgoing;
 use super::scrub;
 use super::state::AgentState;
 use super::watched::Watched;
+use crate::components::Components;
 use crate::configs::Configs;
+use crate::custom_messages::{self, CustomMessages};
 use crate::enrolment::credentials::{Credentials, Entry};
 use crate::metrics::Counters;
+use crate::trust::Trust;
 
 /// When to come back while the store does not take writes (THROTTLE-3; THROTTLE-10 recommends no less).
 const RETRY_STORE: Duration = Duration::from_secs(30);
@@ -39,13 +44,15 @@ pub(crate) type LiveAgent = Agent<Endpoint>;
 #[derive(Debug, Clone)]
 pub(crate) struct Admission {
     pub(crate) credential: Arc<Entry>,
+    pub(crate) presented: Presented,
     pub(crate) address: Option<SocketAddr>,
+    pub(crate) origin: Arc<Origin>,
 }
 
 impl PartialEq for Admission {
     /// The same credential: a polling agent may come from another address each time.
     fn eq(&self, other: &Self) -> bool {
-        self.credential.id == other.credential.id
+        self.credential.id == other.credential.id && self.presented == other.presented
     }
 }
 
@@ -90,6 +97,10 @@ pub(crate) struct Endpoint {
     pub(crate) epoch: ServerEpoch,
     pub(crate) sessions: AtomicU64,
     pub(crate) watched: Watched,
+    pub(crate) trust: Trust,
+    pub(crate) components: Components,
+    pub(crate) custom_messages: CustomMessages,
+    pub(crate) restart_begun: tokio::sync::Notify,
 }
 
 impl Handler for Endpoint {
@@ -97,13 +108,12 @@ impl Handler for Endpoint {
     type Data = AgentState;
 
     async fn authenticate(&self, request: &ConnectRequest<'_>) -> Result<Admission, Refusal> {
-        let Some(credential) = self.credentials.find(request.headers) else {
-            return Err(Refusal::Unauthorized(
-                "a valid, unrevoked enrolment token is required: Authorization: Bearer <token>".to_owned(),
-            ));
-        };
+        let token = self.credentials.find(request.headers);
+        let presented = self.trust.authenticate(request, token.is_some()).await?;
+        let credential =
+            token.filter(|_| matches!(presented, Presented::Shared(_))).unwrap_or_else(Entry::none);
         let address = request.peer.address.map(|peer| self.proxies.client(peer, request.headers).address);
-        Ok(Admission { credential, address })
+        Ok(Admission { credential, presented, address, origin: Origin::of(request.headers) })
     }
 
     async fn admit(&self, agent: &Arc<LiveAgent>, first: &StatusReport<'_>) -> Result<(), Rejection> {
@@ -128,6 +138,9 @@ impl Handler for Endpoint {
             agent.close(CloseReason::Policy);
         }
         self.configs.reported(agent, report);
+        self.trust.reported(agent, report);
+        self.components.reported(agent, report);
+        custom_messages::reported(agent, report);
         if report.is_first() && state.was_enrolled() {
             return;
         }
@@ -139,6 +152,22 @@ impl Handler for Endpoint {
             write.last_seen = clock::now();
             add_report(write, agent, report, &self.configs.plan().secrets.scrubber);
         });
+    }
+
+    fn custom_message(&self, agent: &Arc<LiveAgent>, message: wire::CustomMessage) {
+        self.custom_messages.received(agent, message);
+    }
+
+    fn connection_settings_requested(
+        &self,
+        agent: &Arc<LiveAgent>,
+        request: wire::OpAmpConnectionSettingsRequest,
+    ) -> Result<(), String> {
+        self.trust.requested(agent, request)
+    }
+
+    fn renamed(&self, admission: &Admission, old: InstanceUid, new: InstanceUid) {
+        self.trust.renamed(admission.presented, old, new);
     }
 
     fn disconnected(&self, agent: &Arc<LiveAgent>, why: Disconnect) {
@@ -200,23 +229,26 @@ impl Endpoint {
         }
         let credential = agent.principal().credential.id;
         let begun = Instant::now();
-        let outcome = self.store.enrol(vec![Enrolment { credential, now, first }]).await;
-        let outcome =
-            outcome.map(|outcomes| outcomes.into_iter().next().unwrap_or(EnrolOutcome::NoCredential));
-        if let Ok(outcome) = outcome {
+        let outcome = self.trust.admit(agent, Enrolment { credential, now, first }).await;
+        if let Ok(Ok(outcome)) = outcome {
             self.counters.enrolled(outcome, begun.elapsed());
         }
-        if counted && !matches!(outcome, Ok(EnrolOutcome::Enrolled)) {
+        if counted && !matches!(outcome, Ok(Ok(EnrolOutcome::Enrolled))) {
             self.census.leave(1);
         }
         match outcome.map_err(|error| self.store_failed(error))? {
-            outcome if outcome.is_admitted() => {
+            Err(Denied::QueueFull) => Err(unavailable(RETRY_FULL)),
+            Err(denied) => {
+                tracing::info!(agent = %uid, "agent {uid} refused: {denied}");
+                Err(Rejection::Unauthorized(denied.to_string()))
+            }
+            Ok(outcome) if outcome.is_admitted() => {
                 if outcome == EnrolOutcome::Enrolled {
                     self.hub.changed([uid]);
                 }
                 Ok(outcome)
             }
-            outcome => {
+            Ok(outcome) => {
                 tracing::info!(agent = %uid, credential = credential.0, ?outcome, "agent {uid} rejected");
                 Err(Rejection::Unauthorized(refusal(outcome).to_owned()))
             }
