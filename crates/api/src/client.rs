@@ -12,6 +12,7 @@ mod hosting;
 mod ingress;
 mod labels;
 mod mask;
+mod mesh;
 mod packages;
 mod path;
 mod trust;

@@ -17,6 +17,7 @@ pub mod history;
 pub mod hosts;
 pub mod ingress;
 pub mod labels;
+pub mod mesh;
 pub mod overview;
 pub mod packages;
 pub mod problem;

@@ -140,6 +140,7 @@ impl Start {
         let netd = host_drivers::netd::Client::new(options.netd_socket());
         let domains = IngressTask { desired, online: online.clone(), netd, link: handle.clone() };
         let telemetry = Telemetry {
+            mesh: crate::net::mesh::watch(host_drivers::netd::Client::new(options.netd_socket())),
             options: options.clone(),
             log: self.log.clone(),
             seen: seen.clone(),

@@ -6,6 +6,7 @@ mod context;
 mod domains;
 mod hosts;
 mod live;
+mod mesh;
 pub mod metrics;
 mod services;
 
@@ -31,6 +32,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(availability::routes::router())
         .merge(hosts::routes::router())
         .merge(services::routes::router())
+        .merge(mesh::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.

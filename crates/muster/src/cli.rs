@@ -23,6 +23,7 @@ mod fleet;
 mod help;
 mod hosts;
 pub(crate) mod ingress;
+pub(crate) mod mesh;
 mod packages;
 mod services;
 
@@ -125,6 +126,8 @@ pub(crate) enum Command {
     Certificates(certificates::CertificatesArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
+    /// Inspect and configure the encrypted network between hosts
+    Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
     /// Show the plan for a Compose project

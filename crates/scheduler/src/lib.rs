@@ -16,6 +16,7 @@ pub mod hash;
 pub mod ingress;
 pub mod judge;
 pub mod left;
+pub mod mesh;
 pub mod mobility;
 pub mod place;
 mod requirements;

@@ -43,6 +43,7 @@ impl Services {
             unknown: self.live.unknown(id),
         });
         self.ingress.snapshot().await?.fill(id, &self.sealer, &self.topology.get(), &mut state);
+        self.add_mesh(&mut state, id, &projects).await?;
         Ok(Some((state, ways)))
     }
 

@@ -32,6 +32,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "secrets",
             "registries",
             "hosts",
+            "mesh",
             "agent",
         ],
     ),
