@@ -16,6 +16,7 @@ pub mod join;
 pub mod limits;
 mod liveness;
 pub mod maintenance;
+pub mod mesh;
 pub mod message;
 pub mod moment;
 pub mod report;

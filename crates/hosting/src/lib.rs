@@ -3,8 +3,10 @@
 
 mod availability;
 mod context;
+mod domains;
 mod hosts;
 mod live;
+mod mesh;
 pub mod metrics;
 mod services;
 
@@ -26,9 +28,11 @@ use services::{Services, controller};
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
+        .merge(domains::routes::router())
         .merge(availability::routes::router())
         .merge(hosts::routes::router())
         .merge(services::routes::router())
+        .merge(mesh::routes::router())
 }
 
 /// The hosting state in one server process. Clones share it.
@@ -59,6 +63,7 @@ impl Runtime {
 
     /// Starts the background tasks.
     pub fn start(&self, base: &server_base::Context) {
+        base.spawn(self.services.ingress.clone().run());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
         if let Some(queue) = self.services.take_queue() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod agent;
+pub(crate) mod certificates;
 pub(crate) mod contexts;
 pub(crate) mod operations;
 
@@ -12,21 +13,29 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use crate::complete::{Noun, names};
 use crate::logging::LogFormat;
 
+mod agent_commands;
 mod agents;
 mod assignments;
 mod configs;
+mod connections;
 mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod ingress;
+pub(crate) mod mesh;
+mod packages;
 mod services;
 
+pub(crate) use agent_commands::*;
 pub(crate) use agents::*;
 pub(crate) use assignments::*;
 pub(crate) use configs::*;
+pub(crate) use connections::*;
 pub(crate) use deploy::*;
 pub(crate) use fleet::*;
 pub(crate) use hosts::*;
+pub(crate) use packages::*;
 pub(crate) use services::*;
 
 /// Control plane for OpAMP agents and Docker hosts
@@ -99,6 +108,12 @@ pub(crate) enum Command {
     Agents(AgentsArgs),
     /// Manage agent configurations, revisions and their secrets
     Configs(ConfigsArgs),
+    /// Upload packages and roll them out to agents
+    #[command(subcommand)]
+    Packages(PackagesVerb),
+    /// Manage agents' connection settings and telemetry destinations, and rotate tokens
+    #[command(subcommand)]
+    Connections(ConnectionsVerb),
     /// Assign configurations to agents and control rollouts
     Assignments(AssignmentsArgs),
     /// Label agents in bulk
@@ -107,8 +122,12 @@ pub(crate) enum Command {
     Views(ViewsArgs),
     /// Manage agent enrolment tokens
     Tokens(TokensArgs),
+    /// Approve agents and manage their certificates and tokens
+    Certificates(certificates::CertificatesArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
+    /// Inspect and configure the encrypted network between hosts
+    Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
     /// Show the plan for a Compose project
@@ -127,6 +146,10 @@ pub(crate) enum Command {
     Secrets(SecretsArgs),
     /// Manage registry credentials
     Registries(RegistriesArgs),
+    /// Manage the domains of services
+    Domains(ingress::DomainsArgs),
+    /// Manage ingress hosts, ACME settings and certificates for domains
+    Ingress(ingress::IngressArgs),
     /// Manage users and roles
     Users(access::UsersArgs),
     /// Manage API tokens

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+mod mesh;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -43,6 +45,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         presence: Presence::Online,
         engine_down: false,
         failed_over: false,
+        mesh_failed: false,
         replicas: 0,
         ports: BTreeMap::new(),
         foreign_ports: BTreeSet::new(),
@@ -153,6 +156,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         },
         host_access: false,
         image_pins: Default::default(),
+        domains: Vec::new(),
         one_shot: false,
     };
     Release {

@@ -192,6 +192,7 @@ impl SimHost {
         };
         Metrics {
             seq: n,
+            mesh: None,
             at: machine::NOW.to_owned(),
             host: HostMetrics {
                 cpu_busy_us: 7_654_321 * n,
@@ -212,6 +213,7 @@ impl SimHost {
                 ..AgentMetrics::default()
             },
             replicas: replicas.collect(),
+            ingress: Vec::new(),
             dropped_before: 0,
         }
     }

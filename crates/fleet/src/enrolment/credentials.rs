@@ -22,6 +22,15 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// The placeholder for a connection that does not rely on an enrolment token.
+    pub(crate) fn none() -> Arc<Self> {
+        Arc::new(Self {
+            id: store::trust::NO_TOKEN,
+            revoked: AtomicBool::new(false),
+            used: AtomicI64::new(0),
+        })
+    }
+
     /// Whether it is worth nothing any more.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Acquire)
@@ -78,7 +87,7 @@ impl Credentials {
 
 /// The token of a Bearer header, or the password of a Basic one: some agents can only be given a user and a
 /// password (AUTH-1).
-fn presented(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn presented(headers: &HeaderMap) -> Option<String> {
     let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let rest = rest.trim();
     if rest.len() > 2 * MAX_TOKEN {

@@ -50,10 +50,14 @@ pub struct Status {
     pub up_s: u64,
     /// Each gateway and port.
     pub items: Vec<ItemStatus>,
+    /// Mesh health; absent from a netd that predates the mesh.
+    pub mesh: Option<host_proto::mesh::MeshStatus>,
     /// What was asked and answered.
     pub dns: DnsCounters,
     /// What each port carried, by its name.
     pub ports: BTreeMap<String, PortCounters>,
+    /// Backends and counters of the ingress proxy.
+    pub ingress: ingress::Status,
 }
 
 /// Reads one line; none when the peer has said all.

@@ -109,12 +109,14 @@ impl DesiredState {
         let bytes = match section {
             Section::Networks => serde_json::to_vec(&self.networks)?,
             Section::Firewall => serde_json::to_vec(&self.firewall)?,
+            Section::Peers if self.mesh.is_some() => serde_json::to_vec(&(&self.peers, &self.mesh))?,
             Section::Peers => serde_json::to_vec(&self.peers)?,
             Section::Volumes => serde_json::to_vec(&self.volumes)?,
             Section::Files => serde_json::to_vec(&self.files)?,
             Section::Replicas => {
                 serde_json::to_vec(&(&self.replicas, &self.fenced_replica_ids, &self.registry))?
             }
+            Section::Routes if self.ingress.is_some() => serde_json::to_vec(&(&self.routes, &self.ingress))?,
             Section::Routes => serde_json::to_vec(&self.routes)?,
             Section::Certificates => serde_json::to_vec(&self.certificates)?,
             Section::Dns => serde_json::to_vec(&self.dns)?,

@@ -129,6 +129,9 @@ pub struct Facts {
     pub private_ips: Vec<IpAddr>,
     /// What it runs in: `none`, `kvm`, `lxc`…
     pub virtualization: String,
+    /// Whether the agent can be an ingress host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
 }
 
 /// A file system.
@@ -179,6 +182,9 @@ pub struct DockerFacts {
 pub struct WireGuardFacts {
     /// `kernel`, `userspace` or `none`.
     pub mode: String,
+    /// The largest tunnel MTU that the host's interfaces carry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
 }
 
 /// What else lives on a host. Counts, ports and blocks of addresses only; never touched.

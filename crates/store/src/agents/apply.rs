@@ -66,7 +66,7 @@ impl Store {
     }
 }
 
-fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreError> {
+pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreError> {
     let Enrolment { credential, now, first } = enrolment;
     let Some(validity) = validity(db, *credential, *now)? else {
         return Ok(EnrolOutcome::NoCredential);
@@ -76,6 +76,10 @@ fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutcome, StoreEr
     }
     match db.statements.binding_of(first.uid)? {
         Some(binding) if binding.credential == *credential => Ok(EnrolOutcome::Known),
+        Some(binding) if crate::token_rotations::links(db.conn, binding.credential, *credential)? => {
+            db.statements.rebind.get()?.execute((first.uid.as_bytes(), credential.0, now.0))?;
+            Ok(EnrolOutcome::Rebound { from: binding.credential })
+        }
         Some(binding) if !binding.revoked => {
             Ok(EnrolOutcome::BoundToOther { credential: binding.credential })
         }
@@ -101,7 +105,7 @@ fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option
 }
 
 /// The row of a new agent with its first state.
-fn insert(
+pub(crate) fn insert(
     db: &mut Db<'_>,
     credential: CredentialId,
     now: UnixMillis,

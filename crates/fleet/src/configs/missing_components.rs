@@ -1,0 +1,44 @@
+//! The part of a preview that names agents whose build lacks a component.
+
+use agent_config::components::Required;
+use agent_config::{ConfigFile, ConfigFiles};
+use api::components::{AgentMissingComponents, MissingComponents};
+use model::{RevisionId, Slot};
+use store::StoreError;
+use store::agents::components::{ComponentGap, ComponentGaps};
+
+use super::Configs;
+use super::preview::{Proposal, preview_query};
+
+/// Checks the agents that would get a revision.
+pub(super) async fn find(
+    configs: &Configs,
+    proposal: Proposal<'_>,
+    id: RevisionId,
+    limit: u32,
+) -> Result<MissingComponents, StoreError> {
+    if proposal.slot != Slot::Config {
+        return Ok(MissingComponents::default());
+    }
+    let (store, query) = (&configs.store, preview_query(&configs.plan(), proposal, id, limit));
+    let stored = store.revision_by_id(id).await?.map(|(_, _, files)| files).unwrap_or_default();
+    let parse = move || {
+        let files = stored.into_iter().map(|file| {
+            ConfigFile::new(file.name, Some(file.content_type), String::from_utf8_lossy(&file.body))
+        });
+        ConfigFiles::try_new(files).map(|files| Required::of(&files)).unwrap_or_default()
+    };
+    let required = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
+    if required.is_empty() {
+        return Ok(MissingComponents::default());
+    }
+    let ComponentGaps { total, unchecked, agents } =
+        store.component_gaps(query, move |available| required.missing(available)).await?;
+    let agent = |ComponentGap { uid, name, host, components }| AgentMissingComponents {
+        instance_uid: uid.to_string(),
+        name,
+        host,
+        components,
+    };
+    Ok(MissingComponents { total, unchecked, agents: agents.into_iter().map(agent).collect() })
+}
