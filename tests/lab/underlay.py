@@ -10,7 +10,7 @@ from cluster import Cluster
 from machines import Host
 from world import World, wait_for
 
-INTERFACE, PORT = "mst-mesh", 51820
+INTERFACE, PORT = "mst-mesh", 5050
 ALL_PROTOCOLS = 3
 
 

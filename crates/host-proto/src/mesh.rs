@@ -9,8 +9,8 @@ use crate::id::{HostId, NetworkId};
 
 /// The name of the interface. It has the prefix of our bridges, so a firewall without mesh rules keeps it closed.
 pub const INTERFACE: &str = "mst-mesh";
-/// The UDP port that every host listens on.
-pub const PORT: u16 = 51820;
+/// The UDP port that every host listens on. WireGuard's usual 51820 is left to the host's own VPN.
+pub const PORT: u16 = 5050;
 /// The smallest tunnel MTU.
 pub const MIN_MTU: u16 = 1280;
 /// The largest tunnel MTU: Ethernet's 1500 less [`OVERHEAD`].

@@ -173,7 +173,6 @@ impl Netd {
 
     /// Serves the configuration. Names first: a port of a project must not take a gateway's.
     async fn apply(&mut self) {
-        self.mesh.set(self.config.mesh.clone()).await;
         let mut items = Vec::new();
         for (gateway, listening) in self.server.set(&self.config).await {
             let network = self.config.networks.iter().find(|network| network.gateway == gateway);
@@ -184,6 +183,8 @@ impl Netd {
             items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
         }
         items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
+        // After the ports, so that a service that already publishes the mesh's port keeps it.
+        self.mesh.set(self.config.mesh.clone()).await;
         for item in items.iter().filter(|item| item.error.is_some() && !self.items.contains(item)) {
             let error = item.error.as_deref().unwrap_or_default();
             tracing::warn!(item = item.name, "{}: {error}", item.name);

@@ -22,7 +22,7 @@ const MESH_FORWARDED: &[&str] =
 const MESH_CHAINS: &Chains = &[
     ("DOCKER-USER", MESH_FORWARDED),
     ("FORWARD", MESH_FORWARDED),
-    ("INPUT", &[LOCAL[0], "-p udp -m udp --dport 51820 -m comment --comment muster -j ACCEPT"]),
+    ("INPUT", &[LOCAL[0], "-p udp -m udp --dport 5050 -m comment --comment muster -j ACCEPT"]),
 ];
 /// Docker 28 drops packets for containers in the raw table. Its option for trusted interfaces cannot be added to a
 /// network that exists, so this rule goes first instead.

@@ -43,7 +43,7 @@ pub(crate) struct MeshSet {
     /// Host name or ID
     #[arg(value_name = "HOST", add = names(Noun::Host))]
     pub(crate) host: String,
-    /// Address that other hosts try first, such as a port forwarded to UDP 51820
+    /// Address that other hosts try first, such as a port forwarded to UDP 5050
     #[arg(long, value_name = "IP[:PORT]", group = "change")]
     pub(crate) endpoint: Option<String>,
     /// Largest tunnel MTU that reaches the host (1280 to 1420); the mesh uses the smallest of all hosts

@@ -81,7 +81,7 @@ fn endpoints_start_with_the_override_and_skip_a_shared_nat() {
     let mut state = DesiredState::empty("e", 1);
     build(&hosts).0.extend(&mut state, &hosts[0].host.id, &[], |_| true);
     let endpoints: Vec<_> = state.peers.iter().map(|it| format!("{:?}", it.endpoints)).collect();
-    assert_eq!(endpoints, ["[192.168.0.2:51820]", "[203.0.113.2:7, 203.0.113.2:51820, 192.168.0.3:51820]"]);
+    assert_eq!(endpoints, ["[192.168.0.2:5050]", "[203.0.113.2:7, 203.0.113.2:5050, 192.168.0.3:5050]"]);
     assert_eq!(state.mesh.unwrap().mtu, 1300);
 }
 
