@@ -191,7 +191,7 @@ impl Net {
         };
         // A netd from before the mesh ignores what it does not know. Its unit, or the next pass, starts this binary.
         if status.mesh.is_none()
-            && config.mesh.is_some()
+            && (config.mesh.is_some() || config.ingress.is_some())
             && !std::mem::replace(&mut self.replaced_netd, true)
             && let Ok(pid @ 2..) = i32::try_from(status.pid)
             && kill(Pid::from_raw(pid), Signal::SIGTERM).is_ok()
