@@ -9,6 +9,7 @@ mod commands;
 mod configs;
 mod connections;
 mod hosting;
+mod ingress;
 mod labels;
 mod mask;
 mod mesh;

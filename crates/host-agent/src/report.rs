@@ -130,7 +130,6 @@ fn applied(pass: Pass<'_>) -> StateApplied {
 }
 
 fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
-    let later = "not supported by this agent version";
     match section {
         Section::Networks => pass.engine_error.clone(),
         // Without the firewall nothing of them was begun (R34).
@@ -140,7 +139,7 @@ fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
         Section::Firewall => pass.firewall_error.clone(),
         Section::Routes | Section::Dns => pass.firewall_error.clone().or_else(|| pass.netd_error.clone()),
         Section::Peers => pass.netd_error.clone().filter(|_| !pass.state.peers.is_empty()),
-        Section::Certificates => (!pass.state.certificates.is_empty()).then(|| later.to_owned()),
+        Section::Certificates => pass.netd_error.clone().filter(|_| pass.state.ingress.is_some()),
         _ => None,
     }
 }

@@ -27,6 +27,10 @@ impl Trim for ToServer {
             Self::TokenRotated(rotated) => rotated.trim(),
             Self::StateApplied(applied) => applied.trim(),
             Self::ReplicaStatus(status) => status.trim(),
+            // Rejected as a whole when it is too large.
+            Self::CertIssued(_) => {}
+            Self::CertFailed(failed) => failed.trim(),
+            Self::IngressStatus(status) => status.trim(),
             Self::MaintenanceStatus(status) => {
                 status.remaining.iter_mut().for_each(|it| shorten(it, crate::maintenance::MAX_REMAINING))
             }

@@ -3,6 +3,7 @@
 
 mod availability;
 mod context;
+mod domains;
 mod hosts;
 mod live;
 mod mesh;
@@ -27,6 +28,7 @@ use services::{Services, controller};
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
+        .merge(domains::routes::router())
         .merge(availability::routes::router())
         .merge(hosts::routes::router())
         .merge(services::routes::router())
@@ -61,6 +63,7 @@ impl Runtime {
 
     /// Starts the background tasks.
     pub fn start(&self, base: &server_base::Context) {
+        base.spawn(self.services.ingress.clone().run());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
         if let Some(queue) = self.services.take_queue() {

@@ -4,6 +4,7 @@
 
 mod deployment;
 mod host;
+pub mod ingress;
 mod mesh;
 mod project;
 mod replica;

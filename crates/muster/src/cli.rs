@@ -22,6 +22,7 @@ mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod ingress;
 pub(crate) mod mesh;
 mod packages;
 mod services;
@@ -145,6 +146,10 @@ pub(crate) enum Command {
     Secrets(SecretsArgs),
     /// Manage registry credentials
     Registries(RegistriesArgs),
+    /// Manage the domains of services
+    Domains(ingress::DomainsArgs),
+    /// Manage ingress hosts, ACME settings and certificates for domains
+    Ingress(ingress::IngressArgs),
     /// Manage users and roles
     Users(access::UsersArgs),
     /// Manage API tokens

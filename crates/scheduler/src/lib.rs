@@ -8,10 +8,12 @@
 pub mod address;
 pub mod anonymous;
 pub mod blocks;
+pub mod certificates;
 pub mod desired;
 pub mod failover;
 pub mod global;
 pub mod hash;
+pub mod ingress;
 pub mod judge;
 pub mod left;
 pub mod mesh;

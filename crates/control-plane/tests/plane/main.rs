@@ -13,6 +13,7 @@ mod config_secrets;
 mod configs;
 mod connections;
 mod console;
+mod domains;
 mod enrolment;
 mod events;
 mod excess;

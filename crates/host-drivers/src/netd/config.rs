@@ -28,6 +28,9 @@ pub struct Config {
     pub dns: Dns,
     /// The ports: routes of kind `tcp` and `udp`.
     pub routes: Vec<Route>,
+    /// Domains and their certificates, on an ingress host.
+    #[serde(default)]
+    pub ingress: Option<ingress::Config>,
 }
 
 /// A network that asks for names.
@@ -58,6 +61,7 @@ impl Config {
             mesh: None,
             dns: Dns::default(),
             routes: Vec::new(),
+            ingress: None,
         }
     }
 
@@ -94,6 +98,7 @@ impl Config {
             mesh: crate::mesh::Config::of(state),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
+            ingress: ingress::Config::of(state),
         }
     }
 

@@ -42,6 +42,7 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown(id),
         });
+        self.ingress.snapshot().await?.fill(id, &self.sealer, &self.topology.get(), &mut state);
         self.add_mesh(&mut state, id, &projects).await?;
         Ok(Some((state, ways)))
     }
