@@ -15,6 +15,7 @@ pub mod configs;
 pub mod connections;
 pub mod history;
 pub mod hosts;
+pub mod ingress;
 pub mod labels;
 pub mod mesh;
 pub mod overview;

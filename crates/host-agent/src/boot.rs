@@ -79,7 +79,11 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
     let socket = options.netd_socket();
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     netd::serve(
-        netd::Options { mesh: identity.mesh(&joined), ..netd::Options::new(socket, config) },
+        netd::Options {
+            mesh: identity.mesh(&joined),
+            access_log: Some(options.data_dir.join("access.log")),
+            ..netd::Options::new(socket, config)
+        },
         shutdown,
     )
     .await

@@ -10,6 +10,7 @@ mod failover;
 pub mod files;
 pub mod host_logs;
 pub mod hosts;
+pub mod ingress;
 pub mod join;
 mod json;
 pub mod links;

@@ -213,6 +213,7 @@ impl SimHost {
                 ..AgentMetrics::default()
             },
             replicas: replicas.collect(),
+            ingress: Vec::new(),
             dropped_before: 0,
         }
     }

@@ -15,6 +15,7 @@ use tokio::time::sleep_until;
 use super::config::Config;
 use super::control::{Asked, Control};
 use super::item::ItemStatus;
+use super::proxy::Ingress;
 use super::wire::{Request, Response, Status};
 use crate::dns::{ResolverFiles, Server};
 use crate::forward::Ports;
@@ -40,6 +41,8 @@ pub struct Options {
     pub resolver: ResolverFiles,
     /// How long connections may go on when it is told to end.
     pub drain: Duration,
+    /// File for the access log of the ingress proxy.
+    pub access_log: Option<PathBuf>,
 }
 
 /// Why netd could not run.
@@ -69,6 +72,7 @@ impl Options {
             dns_port: 53,
             resolver: ResolverFiles::default(),
             drain: Duration::from_secs(10),
+            access_log: None,
         }
     }
 }
@@ -102,6 +106,7 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         mesh: Mesh::start(options.mesh),
         server: Server::new(&options.config, options.dns_port, options.resolver),
         ports: Ports::new(descriptors()),
+        ingress: Ingress::new(options.access_log, descriptors()),
         config: options.config,
         items: Vec::new(),
     };
@@ -128,9 +133,9 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         () = control.accept(&asked) => {}
         () = shutdown => {}
     }
-    let Netd { server, ports, .. } = netd;
+    let Netd { server, ports, ingress, .. } = netd;
     drop(server);
-    ports.drain(options.drain).await;
+    tokio::join!(ports.drain(options.drain), ingress.drain(options.drain));
     let _ = std::fs::remove_file(&options.socket);
     Ok(())
 }
@@ -140,6 +145,7 @@ struct Netd {
     mesh: Mesh,
     server: Server,
     ports: Ports,
+    ingress: Ingress,
     config: Config,
     items: Vec<ItemStatus>,
 }
@@ -160,13 +166,13 @@ impl Netd {
                 mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
                 ports: self.ports.counters(),
+                ingress: self.ingress.status(),
             })),
         }
     }
 
     /// Serves the configuration. Names first: a port of a project must not take a gateway's.
     async fn apply(&mut self) {
-        self.mesh.set(self.config.mesh.clone()).await;
         let mut items = Vec::new();
         for (gateway, listening) in self.server.set(&self.config).await {
             let network = self.config.networks.iter().find(|network| network.gateway == gateway);
@@ -176,6 +182,9 @@ impl Netd {
         for port in self.ports.set(&self.config).await {
             items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
         }
+        items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
+        // After the ports, so that a service that already publishes the mesh's port keeps it.
+        self.mesh.set(self.config.mesh.clone()).await;
         for item in items.iter().filter(|item| item.error.is_some() && !self.items.contains(item)) {
             let error = item.error.as_deref().unwrap_or_default();
             tracing::warn!(item = item.name, "{}: {error}", item.name);

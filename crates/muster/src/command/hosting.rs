@@ -4,7 +4,9 @@
 mod availability;
 mod deploy;
 mod deployments;
+mod domains;
 mod hosts;
+mod ingress;
 mod join;
 mod logs;
 mod mesh;
@@ -22,7 +24,9 @@ use api::Client;
 
 pub(crate) use deploy::{deploy, diff};
 pub(crate) use deployments::deployments;
+pub(crate) use domains::domains;
 pub(crate) use hosts::hosts;
+pub(crate) use ingress::ingress;
 pub(crate) use logs::logs;
 pub(crate) use mesh::mesh;
 pub(crate) use projects::projects;
