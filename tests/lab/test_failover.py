@@ -1,7 +1,9 @@
 """Hosts that lose power, return, or are drained, on real engines."""
 
+import contextlib
 import json
 import random
+import threading
 import time
 
 import projects
@@ -106,14 +108,48 @@ def test_replacements_start_after_three_minutes_with_the_default_timers(world):
 
 
 @full_only
+def test_a_host_that_returns_without_its_engine_does_not_displace_the_replacements(world):
+    cluster = deployed(world, SCALED)
+    h1 = cluster.hosts[0]
+    h1.kill_unit(AGENT, stay=True)
+    h1.run("systemctl", "stop", "docker")
+    wait_for("the replacement", lambda: states(cluster, "web") == ["healthy", "healthy", "replaced"], 90)
+    h1.start_unit(AGENT)
+
+    def retired():
+        return [it["host"] for it in cluster.plane.services("app")["web"]["replicas"] if it["phase"] != "serving"]
+
+    equal(wait_for("a copy to be retired", retired, 60), ["h1"], "the host of the retired copy")
+
+
+@contextlib.contextmanager
+def never_doubled(cluster):
+    done, doubled = threading.Event(), []
+
+    def copies(name):
+        return {it["Id"] for _, it in cluster.running("app", name)}
+
+    def watch():
+        while not done.wait(0.2):
+            # An engine may be down. Hosts are asked in turn, so only copies seen twice ran at the same time.
+            with contextlib.suppress(Exception):
+                doubled.extend(name for name in ("cron", "db") if len(first := copies(name)) > 1 and len(first & copies(name)) > 1)
+
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        yield
+    finally:
+        done.set()
+    equal(doubled, [], "singletons that ran twice")
+
+
+@full_only
 def test_50_seeded_faults_never_double_a_singleton_or_stop_a_bystander(world):
     cluster = deployed(world, SCALED, hosts=3)
     plane, chance = cluster.plane, random.Random(1)
 
     def converged():
         counts = [len(hosts) for hosts in layout(cluster).values()]
-        if counts[1] > 1 or counts[2] > 1:
-            raise SystemError(f"a singleton runs twice: {layout(cluster)}")
         settled = states(cluster, "web") == ["healthy"] * 2 and states(cluster, "cron") == states(cluster, "db") == ["running"]
         return counts == [2, 1, 1] and settled and all(plane.host(it.name)["in_sync"] for it in cluster.hosts)
 
@@ -143,7 +179,8 @@ def test_50_seeded_faults_never_double_a_singleton_or_stop_a_bystander(world):
     for number in range(50):
         fault, host = chance.choice(sorted(faults)), chance.choice(cluster.hosts)
         before = bystanders(host)
-        faults[fault](host)
-        wait_for(f"convergence after fault {number}, {fault} on {host.name}", converged, 120, pause=0.3)
+        with never_doubled(cluster):
+            faults[fault](host)
+            wait_for(f"convergence after fault {number}, {fault} on {host.name}", converged, 120, pause=0.3)
         equal(before - bystanders(host), set(), f"containers on other hosts that {fault} on {host.name} stopped")
     equal(cluster.inside("app", "db", "cat", "/data/row"), "kept\n", "the data after all faults")

@@ -6,7 +6,7 @@ use host_proto::id::HostId;
 use model::hosting::{Host, ProjectWorld, Replica, Service, VolumePlace};
 use model::service::{HostAccess, Restart, Scale, bind};
 
-use crate::anonymous;
+use crate::{HostView, anonymous, place};
 
 /// What ties a replica to its host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub fn pin(world: &ProjectWorld, replica: &Replica, host: &Host) -> Option<Pin> 
         data.map(Pin::Data),
         (spec.one_shot || world.is_completed(replica)).then_some(Pin::Job),
         shares.then_some(Pin::Namespace),
-        host.facts.docker.as_ref().is_some_and(|it| it.host_access.is_none()).then_some(Pin::OldAgent),
+        has_old_agent(host).then_some(Pin::OldAgent),
         (spec.scale == Scale::Singleton).then_some(Pin::Singleton),
     ]
     .into_iter()
@@ -94,13 +94,16 @@ pub fn fenced<'a>(
     host: &Host,
     empty_volumes: bool,
 ) -> (Vec<&'a Replica>, Vec<&'a VolumePlace>) {
+    let here = || world.replicas.iter().filter(|it| it.host_id == host.id);
+    let loses_data = here().any(|it| matches!(pin(world, it, host), Some(Pin::Data(_))));
     let goes = |it: &&Replica| match pin(world, it, host) {
         None | Some(Pin::Singleton) => true,
         Some(Pin::Global | Pin::Named) => false,
+        // A migration runs again only for a new, empty database.
+        Some(Pin::Job) => empty_volumes && loses_data,
         Some(_) => empty_volumes,
     };
-    let (going, staying): (Vec<_>, Vec<_>) =
-        world.replicas.iter().filter(|it| it.host_id == host.id).partition(goes);
+    let (going, staying): (Vec<_>, Vec<_>) = here().partition(goes);
     let used_by = |volume: &VolumePlace, replicas: &[&Replica]| {
         replicas.iter().any(|it| uses(world, it, &volume.spec.name))
     };
@@ -108,6 +111,39 @@ pub fn fenced<'a>(
         .filter(|it| empty_volumes && used_by(it, &going) && !used_by(it, &staying))
         .collect();
     (going, volumes)
+}
+
+/// Refuses a fence that would delete data, or give up a stranded replica that no other host can run.
+pub fn check_fence(
+    world: &ProjectWorld,
+    host: &Host,
+    empty_volumes: bool,
+    hosts: &[HostView],
+) -> Result<(), String> {
+    let name = &host.name;
+    if empty_volumes && has_old_agent(host) {
+        return Err(format!(
+            "the agent on {name} is too old and would delete image volumes when it returns; \
+             use muster hosts rm {name} --force"
+        ));
+    }
+    let (replicas, volumes) = fenced(world, host, empty_volumes);
+    let mut after = world.clone();
+    after.replicas.retain(|it| !replicas.contains(&it));
+    after.volumes.retain(|it| !volumes.contains(&it));
+    let stranded = replicas.iter().filter(|it| it.stays() && pin(world, it, host).is_some());
+    for (service, release) in stranded.filter_map(|it| world.service_of(it).zip(world.release_of(it))) {
+        let placed = place(&after, service, release, hosts, &[]);
+        if placed.host.is_none() {
+            return Err(format!("cannot move {}/{}: {}", world.project.name, service.name, placed.why_not()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a host's agent predates the mesh and the reporting of image volumes.
+pub(crate) fn has_old_agent(host: &Host) -> bool {
+    host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |it| it.host_access.is_none())
 }
 
 fn volumes_on<'a>(world: &'a ProjectWorld, host: &HostId) -> impl Iterator<Item = &'a VolumePlace> {

@@ -10,6 +10,7 @@ use model::{Attributes, Selector};
 
 use crate::blocks::place_of;
 use crate::left;
+use crate::mobility::has_old_agent;
 use crate::spread;
 use crate::world::{HostView, Presence};
 
@@ -196,6 +197,7 @@ pub fn place(
             world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.stays()).count();
         let away = !at_home.contains(&view.host.id);
         (
+            view.mesh_failed && (away || here.is_some()),
             here.as_ref().map(|it| it.rank(view)),
             missing_networks(world, &release.spec.shared.networks, view),
             away,
@@ -303,6 +305,9 @@ fn refusal(
     }
     if host.facts.docker.is_none() {
         return Some(Refusal::NoEngine);
+    }
+    if has_old_agent(host) && is_relocating(world, service, others.0) {
+        return Some(Refusal::AgentOutdated);
     }
     if let Some(selector) = placement.selector.as_ref().filter(|text| !selects(text, view)) {
         return Some(Refusal::Labels { selector: selector.clone() });
@@ -412,6 +417,13 @@ fn ports(world: &ProjectWorld, service: &Service, release: &Release, view: &Host
         }
     }
     None
+}
+
+/// Whether a service is leaving a mesh member. It must stay in the mesh to reach its peers and to be reached.
+fn is_relocating(world: &ProjectWorld, service: &Service, hosts: &[HostView]) -> bool {
+    let mut sources =
+        hosts.iter().filter(|it| (it.failed_over || it.host.mode.is_draining()) && !has_old_agent(&it.host));
+    sources.any(|view| world.replicas_of(&service.id).any(|it| it.host_id == view.host.id))
 }
 
 #[cfg(test)]

@@ -24,10 +24,12 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
 pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, StoreError> {
     let (mut items, mut keep, mut drained) = (Vec::new(), Vec::new(), host.mode.is_draining());
     for world in services.store.projects_on(host.id.clone()).await? {
-        let mut others = services.host_views(&Wanted::at_home(&world, true).everywhere()).await?;
-        others.retain(|view| view.host.id != host.id);
+        let mut hosts = services.host_views(&Wanted::at_home(&world, true).everywhere()).await?;
+        for view in hosts.iter_mut().filter(|view| view.host.id == host.id) {
+            view.host.mode = HostMode::Draining;
+        }
         for replica in world.replicas.iter().filter(|it| it.host_id == host.id && !world.is_completed(it)) {
-            let (action, reason) = action(&world, replica, host, &others);
+            let (action, reason) = action(&world, replica, host, &hosts);
             let running = replica.state().is_active();
             let stops = host.mode == HostMode::Maintenance && is_stoppable(&world, replica);
             match (action, stops) {
@@ -58,14 +60,14 @@ fn action(
     world: &ProjectWorld,
     replica: &Replica,
     host: &Host,
-    others: &[HostView],
+    hosts: &[HostView],
 ) -> (&'static str, Option<String>) {
     let staying = world.service_of(replica).zip(world.release_of(replica)).filter(|_| replica.stays());
     let Some((service, release)) = staying else { return ("move", None) };
-    let placed = place(world, service, release, others, &[]);
+    let placed = place(world, service, release, hosts, &[]);
     match pin(world, replica, host) {
         Some(pin) if pin != Pin::Singleton => ("stay", Some(pin.to_string())),
-        _ if others.is_empty() => ("stay", Some("there is no other host".to_owned())),
+        _ if hosts.len() == 1 => ("stay", Some("there is no other host".to_owned())),
         _ if placed.host.is_none() && !placed.soon => ("stay", Some(placed.why_not())),
         Some(pin) => ("restart", Some(pin.to_string())),
         None => ("move", None),

@@ -97,6 +97,11 @@ async fn fence_host(
         }
     }
     require_offline(&context, &host)?;
+    for world in &projects {
+        let hosts = context.services.host_views(&Wanted::at_home(world, true).everywhere()).await?;
+        scheduler::mobility::check_fence(world, &host, request.empty_volumes, &hosts)
+            .map_err(ApiError::conflict)?;
+    }
     for world in projects {
         let (replicas, volumes) = scheduler::mobility::fenced(&world, &host, request.empty_volumes);
         let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
@@ -140,6 +145,12 @@ async fn drain_host(
 ) -> Result<Json<Drain>, ApiError> {
     caller.require(Role::Operator)?;
     let host = find(&context, &name).await?;
+    if request.stop && host.mode != HostMode::Maintenance {
+        let items = drain::status(&context.services, &host).await?.items;
+        if items.iter().any(|it| it.action != "stay") {
+            return Err(ApiError::conflict("some replicas can still move; drain without stop first"));
+        }
+    }
     // Only an undrain starts stopped replicas again.
     let stops = request.stop || host.mode == HostMode::Maintenance;
     let mode = if stops { HostMode::Maintenance } else { HostMode::Draining };

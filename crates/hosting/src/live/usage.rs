@@ -61,6 +61,16 @@ impl History {
             service.cpu += rate(replica.replica_id.as_str(), "cpu", replica.cpu_us) / 1e6;
             service.memory_bytes = service.memory_bytes.saturating_add(replica.mem_bytes);
         }
+        for traffic in &metrics.ingress {
+            let service = traffic.service_id.as_str();
+            let (requests, errors) =
+                (rate(service, "requests", traffic.requests), rate(service, "errors", traffic.errors));
+            for subject in [host.as_str(), service] {
+                let point = next.rates.entry(subject.to_owned()).or_default();
+                point.requests += requests;
+                point.errors += errors;
+            }
+        }
         *last = next;
     }
 

@@ -27,8 +27,22 @@ impl Services {
             self.forget_replicas(id, &own, own.keys().filter(|it| !here.contains(it))).await?;
         }
         self.heard_replicas(id, &hello.replicas).await?;
+        if self.live.monitor().is_failed_over(id) {
+            self.invalidate_unreported(id, hello).await?;
+        }
         self.live.with(id, |entry| entry.features = Some(hello.features.clone()));
         Ok(())
+    }
+
+    /// A report from before an outage must not outrank the replacement, as when the host returns without its engine.
+    async fn invalidate_unreported(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
+        let replicas = self.store.projects_on(id.clone()).await?.into_iter().flat_map(|it| it.replicas);
+        let stale: Vec<_> = replicas
+            .filter(|it| it.host_id == *id && it.is_ready())
+            .filter(|it| hello.replicas.iter().all(|report| report.replica_id != it.id))
+            .filter_map(|it| Some(ReplicaReport { state: ReplicaState::Unknown, ..it.report? }))
+            .collect();
+        self.heard_replicas(id, &stale).await
     }
 
     /// The replicas that are meant to be on a host. What it says of others is neither kept nor written.

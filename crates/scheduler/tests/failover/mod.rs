@@ -103,6 +103,37 @@ fn the_clock_of_a_straggler_restarts_when_mass_silence_ends() {
 }
 
 #[test]
+fn h61_a_host_with_a_broken_mesh_comes_last() {
+    let mut cluster = Cluster::new(3);
+    cluster.views[0].mesh_failed = true;
+    cluster.sim.deploy(&[web()]);
+    cluster.converge();
+    assert_eq!(cluster.hosts_of("web"), [1, 1, 2]);
+}
+
+#[test]
+fn nothing_fails_over_from_or_to_an_old_agent() {
+    for old in 0..2 {
+        let mut cluster = deployed(2, &[("web", spec("web:1"))]);
+        cluster.views[old].host.facts.docker = Some(Default::default());
+        cluster.link(0, Link::Cut);
+        cluster.run(200);
+        assert_eq!(cluster.hosts_of("web"), [0]);
+        assert_eq!(cluster.check_fence(0).is_err(), old == 0);
+    }
+}
+
+#[test]
+fn a_fence_needs_a_host_for_what_it_gives_up() {
+    let mut cluster = deployed(2, &[("db", spec("db:1").volume("data"))]);
+    cluster.link(0, Link::PoweredOff);
+    cluster.run(60);
+    assert_eq!(cluster.check_fence(0), Ok(()));
+    cluster.mode(1, HostMode::Cordoned);
+    assert!(cluster.check_fence(0).unwrap_err().contains("h1 is cordoned"));
+}
+
+#[test]
 fn a_deployment_succeeds_after_a_failover() {
     for order in [Order::StartFirst, Order::StopFirst] {
         let mut cluster = deployed(3, &[web()]);

@@ -37,7 +37,7 @@ struct Machine {
 
 pub(crate) struct Cluster {
     pub(crate) sim: Sim,
-    views: Vec<HostView>,
+    pub(crate) views: Vec<HostView>,
     machines: Vec<Machine>,
     monitor: Monitor,
     server_started: Moment,
@@ -114,6 +114,10 @@ impl Cluster {
             .filter(|it| it.failed_over)
             .for_each(|it| self.monitor.fail_over(it.host.id.clone()));
         self.machines.iter_mut().for_each(|it| it.heard = None);
+    }
+
+    pub(crate) fn check_fence(&self, host: usize) -> Result<(), String> {
+        scheduler::mobility::check_fence(&self.sim.world, &self.views[host].host, true, &self.views)
     }
 
     pub(crate) fn is_reachable(&self, host: usize) -> bool {
