@@ -1,7 +1,13 @@
-"""Domains on real hosts: certificates from pebble, updates under load, and the loss of hosts and of the server."""
+"""Domains on real hosts: certificates from machines import Host
+from pebble, updates under load, and the loss of hosts and of the server."""
 
+import contextlib
+import json
+import socket
 import ssl
+from collections.abc import Iterator
 
+import sockets
 import wire
 from cluster import Cluster
 from pebble import Pebble, Visitor, self_signed
@@ -16,9 +22,14 @@ services:
     image: lab/web:{version}
     init: true
     scale: {replicas}
-    configs: [{{source: slow, target: /www/cgi-bin/slow, mode: 0755}}]
+    configs: [{{source: slow, target: /www/cgi-bin/slow, mode: 0755}}, {{source: db, target: /www/cgi-bin/db, mode: 0755}}]
     x-muster: {{domains: shop.test, placement: {{spread: host}}}}
+  db: {{image: 'lab/web:v1', x-muster: {{placement: {{host: h1}}}}}}
 configs:
+  db:
+    content: |
+      #!/bin/sh
+      printf 'content-type: text/plain\\r\\n\\r\\n%s read ' "$$(hostname)"; timeout 3 wget -qO- http://db/
   slow:
     content: |
       #!/bin/sh
@@ -32,7 +43,19 @@ def deploy(cluster: Cluster, version: str) -> None:
     )
 
 
-def update_loses_nothing(cluster: Cluster, ca: Pebble) -> None:
+def backends(host: Host) -> set[str]:
+    """The replicas that a host's proxy uses."""
+    with socket.socket(socket.AF_UNIX) as netd:
+        netd.connect(str(host.path("/run/5050/netd.sock")))
+        netd.sendall(b'"status"\n')
+        return set(
+            json.loads(netd.makefile().readline())["status"]["ingress"]["backends"]
+        )
+
+
+@contextlib.contextmanager
+def lossless_load(cluster: Cluster, ca: Pebble) -> Iterator[None]:
+    """Sends GETs to every host, and slow POSTs, while the body updates the app to v2."""
     quick = [
         Visitor(cluster, ca.trust, host, NAME).until("v1").start()
         for host in cluster.hosts
@@ -45,7 +68,7 @@ def update_loses_nothing(cluster: Cluster, ca: Pebble) -> None:
             )
         )
         quick[0].until_more(30)
-    deploy(cluster, "v2")
+    yield
     for visitor in slow:
         visitor.stopping.set()
     for visitor in quick:
@@ -60,6 +83,27 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
 ) -> None:
     cluster = Cluster(world, 1)
     ca, plane, [host] = Pebble(cluster), cluster.plane, cluster.hosts
+    file = plane.files("shop", APP.format(version="v1", replicas=1), {})
+
+    def until_port_refused(*, refused: bool) -> None:
+        host.run(
+            "systemctl", "restart", AGENT
+        )  # reports at once instead of within 30 s
+        wait_for(
+            "the plan",
+            lambda: (
+                (
+                    "listens on port 443"
+                    in str(plane.tool("diff", "-p", "shop", "-f", str(file)))
+                )
+                == refused
+            ),
+            pause=0.3,
+        )
+
+    with sockets.listen(host.netns, 443):
+        until_port_refused(refused=True)
+    until_port_refused(refused=False)
     ca.point(NAME, wire.CLIENT)
     deploy(cluster, "v1")
     ca.until_domain(NAME, "failed")
@@ -76,7 +120,8 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
     plane.must(
         "domains", "add", "plain.test/app", "shop/web", "--no-https", "--strip-path"
     )
-    update_loses_nothing(cluster, ca)
+    with lossless_load(cluster, ca):
+        deploy(cluster, "v2")
     page = cluster.inside(
         "shop",
         "web",
@@ -108,43 +153,70 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
 
 
 @starts_first
-def test_req_10_h6_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(
+def test_req_10_h6_h9_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(
     world: World,
 ) -> None:
     cluster = Cluster(world, 3)
-    ca, (first, second, third) = Pebble(cluster), cluster.hosts
-    cluster.until_meshed()
+    ca, plane, (first, second, third) = Pebble(cluster), cluster.plane, cluster.hosts
     ca.point(
         NAME, second.ip
     )  # the first host orders, so another one gets the challenge
     deploy(cluster, "v1")
+    cluster.until_meshed()
     ca.until_domain(NAME, "valid")
-    update_loses_nothing(cluster, ca)
+    with lossless_load(cluster, ca):
+        plane.must("hosts", "drain", third.name, "--yes")
+        wait_for(
+            "an empty host", lambda: third not in dict(cluster.running("shop", "web"))
+        )
+        plane.must("hosts", "undrain", third.name)
+        deploy(cluster, "v2")
 
-    def reaches_every_replica(visitor: Visitor) -> None:
+    def reaches_every_replica(host: Host) -> Visitor:
+        visitor = Visitor(cluster, ca.trust, host, NAME)
+
         def probe() -> bool:
-            answers = {visitor.ask("/cgi-bin/who") for _ in range(6)}
+            answers = {visitor.ask("/cgi-bin/db") for _ in range(6)}
             equal(
-                sum('"v2"' in it for it in answers),
-                len(cluster.hosts),
-                f"replicas behind {visitor.host.name}: {answers}",
+                sum(it.endswith("read v1") for it in answers),
+                3,
+                f"replicas behind {host.name} that reach the database: {answers}",
             )
             return True
 
         wait_for("all replicas", probe, 90, pause=0.5)
+        return visitor
 
-    visitors = [Visitor(cluster, ca.trust, host, NAME) for host in (first, second)]
-    for visitor in visitors:
-        reaches_every_replica(visitor)
-        visitor.start()
+    lost = dict(cluster.running("shop", "web"))[third]
+    [network] = lost["NetworkSettings"]["Networks"].values()
+
+    def leads_to_lost() -> tuple[bool, bool]:
+        names = cluster.attempt("shop", "db", "nslookup", "-type=a", "web")[1].split()
+        return bool(backends(first) & set(lost["Labels"].values())), network[
+            "IPAddress"
+        ] in names
+
+    visitors = [reaches_every_replica(host) for host in (first, second)]
+    equal(leads_to_lost(), (True, True), "routes and DNS before the power cut")
+    # The load starts after the cut, because no proxy can retry a response that has begun.
     third.kill()
     for visitor in visitors:
-        visitor.until_more(100)
-    cluster.plane.stop()
-    third.boot()
-    reaches_every_replica(Visitor(cluster, ca.trust, third, NAME))
+        visitor.start()
     for visitor in visitors:
+        visitor.until_more(50)
         equal(visitor.finish(), {"v2"}, "answers while a backend host is down")
+    plane.must("hosts", "rm", third.name, "--force", "--yes")
+    wait_for(
+        "the removed host to leave routes and DNS",
+        lambda: not any(leads_to_lost()),
+        30,
+        pause=0.5,
+    )
+
+    reaches_every_replica(second)
+    plane.kill()
+    second.reboot()
+    reaches_every_replica(second)
     equal(ca.orders(), 1, "orders")
 
 

@@ -1,16 +1,19 @@
 //! The agent's part of ingress: it carries out certificate orders (REQ-10) and reports which backends netd's proxy uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 
 use host_drivers::netd;
 use host_proto::desired::{Acme, Ingress};
 use host_proto::id::CertificateId;
-use host_proto::message::{IngressStatus, Intervals, ToServer};
+use host_proto::message::{IngressStatus, Intervals, Metrics, ToServer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::handles::LinkHandle;
+use crate::options::Options;
 
 const POLL: Duration = Duration::from_secs(1);
 
@@ -52,6 +55,28 @@ impl IngressTask {
             }
         }
     }
+}
+
+/// Adds the proxy's counters, and the ports that it could not have.
+pub(crate) async fn measure(options: &Options, metrics: &mut Metrics) {
+    let listening = tokio::task::spawn_blocking(listening_ports).await.unwrap_or_default();
+    let status = netd::Client::new(options.netd_socket()).status().await.unwrap_or_default();
+    let own: BTreeSet<u16> = status.items.iter().filter_map(|it| Some(it.address?.port())).collect();
+    metrics.foreign_ports = listening.difference(&own).copied().collect();
+    metrics.ingress = status.ingress.traffic;
+}
+
+/// The kernel lists listening sockets (state 0A) first, so a busy host's connections are not read.
+fn listening_ports() -> BTreeSet<u16> {
+    let port = |line: String| {
+        let mut fields = line.split_whitespace();
+        let (local, state) = (fields.nth(1)?, fields.nth(1)?);
+        u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok().filter(|_| state == "0A")
+    };
+    let files = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|path| File::open(path).ok());
+    files
+        .flat_map(|file| BufReader::new(file).lines().skip(1).map_while(move |line| port(line.ok()?)))
+        .collect()
 }
 
 #[derive(Default)]

@@ -87,8 +87,7 @@ impl Telemetry {
         let engine = seen.docker.clone();
         let measuring = tokio::task::spawn_blocking(move || measure(&options, &seen, measured, connects));
         if let Ok(mut metrics) = measuring.await {
-            let netd = host_drivers::netd::Client::new(self.options.netd_socket()).status().await;
-            metrics.ingress = netd.map(|it| it.ingress.traffic).unwrap_or_default();
+            crate::domains::measure(&self.options, &mut metrics).await;
             metrics.mesh.clone_from(&self.mesh.borrow());
             self.link.send(ToServer::Metrics(Box::new(metrics)));
         }
@@ -120,6 +119,7 @@ fn measure(options: &Options, seen: &Snapshot, seq: u64, connects: u64) -> Metri
         },
         replicas: seen.actual.as_deref().map(metrics::replicas).unwrap_or_default(),
         ingress: Vec::new(),
+        foreign_ports: Vec::new(),
         dropped_before: 0,
     }
 }

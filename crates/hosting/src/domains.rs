@@ -2,6 +2,7 @@
 //! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
 
 mod certificates;
+pub(crate) mod conflicts;
 pub(crate) mod routes;
 mod settings;
 mod snapshot;

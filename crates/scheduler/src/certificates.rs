@@ -65,7 +65,8 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
     let Certificate { not_before, not_after, created_at, .. } = *certificate;
     match &certificate.acme_directory {
         None => not_after,
-        Some(issuer) if issuer != directory => created_at,
+        // Trying a staging CA must not replace trusted certificates that are not due.
+        Some(issuer) if issuer != directory && !directory.contains("staging") => created_at,
         Some(_) => {
             let lifetime = not_after.since(not_before);
             let jitter = certificate.id.as_str().bytes().map(u32::from).sum::<u32>() % 100;

@@ -11,7 +11,8 @@ use crate::world::HostView;
 pub(crate) fn unmet(world: &ProjectWorld, release: &Release, view: &HostView) -> Option<Refusal> {
     let spec = &release.spec;
     let permits = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
-    if permits.is_none() && needs_newer_agent(spec, view) {
+    let unroutable = !spec.domains.is_empty() && !view.host.facts.ingress;
+    if unroutable || (permits.is_none() && needs_newer_agent(spec, view)) {
         return Some(Refusal::AgentOutdated);
     }
     let mut needs = spec.needed_host_access();

@@ -8,7 +8,7 @@ use host_proto::id::HostId;
 use host_proto::message::CertFailure;
 use model::UnixMillis;
 use model::hosting::ingress::{Certificate, LETS_ENCRYPT, Order};
-use scheduler::certificates::{CertificateWorld, Decision, best, failed, unobtainable};
+use scheduler::certificates::{CertificateWorld, Decision, best, failed, renew_at, unobtainable};
 
 const NAME: &str = "shop.test";
 const CA: &str = "https://ca.invalid";
@@ -77,6 +77,7 @@ fn renewal_is_due_with_a_third_left_or_from_another_ca_or_when_an_upload_expires
     assert_eq!(due(certificate("*.test", None, 90)), Some(90));
     let backdated = Certificate { not_before: minute(-90 * DAY), ..certificate(NAME, Some(CA), 10) };
     assert_eq!(due(backdated), Some(5));
+    assert!(renew_at(&certificate(NAME, Some(CA), 90), "https://staging.invalid") > minute(58 * DAY));
 }
 
 #[test]

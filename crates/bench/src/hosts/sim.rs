@@ -214,6 +214,7 @@ impl SimHost {
             },
             replicas: replicas.collect(),
             ingress: Vec::new(),
+            foreign_ports: Vec::new(),
             dropped_before: 0,
         }
     }

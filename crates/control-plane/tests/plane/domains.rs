@@ -164,6 +164,7 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
         ("DELETE", "/domains/shop.test", None, "Compose file"),
         ("POST", "/domains/shop.test/retry", None, "rate limits"),
         ("POST", "/ingress/certificates", Some(mismatched), "does not match"),
+        ("PATCH", "/ingress", Some(json!({"trusted_proxies": ["10.0.0.0/8"]})), "container range"),
         ("PATCH", "/ingress", Some(json!({"http_port": 443})), "must differ"),
         ("PATCH", "/ingress", Some(json!({"trusted_proxies": ["lb"]})), "CIDR"),
         ("PATCH", "/ingress", Some(json!({"acme_directory": "http://ca.invalid"})), "https://"),
@@ -189,10 +190,27 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
         .state(|it| it.ingress?.routes.pop()?.upstreams.iter().map(|it| it.port).eq([4000]).then_some(()))
         .await;
     for (name, host) in [("h1", &first), ("h2", &silent)] {
-        until_shown(&api, "/services/shop/web", &format!("the ingress on {name}")).await;
+        until_shown(&api, "/deployments", &format!("the ingress on {name}")).await;
         assert!(first.state(Some).await.replicas.iter().any(|it| it.replica_id == old));
         host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
     }
     assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_domain_that_the_hosts_cannot_serve_is_not_added() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let _old_agent = api.live_host("h1").await;
+    deployed(&api, &web(1, "[]")).await;
+    let new = Some(json!({"name": NAME, "project": "shop", "service": "web"}));
+    refused(api.call("POST", "/domains", new.clone()).await, "no host can serve domains");
+    let _host = IngressHost::join(&world, &api, "h2").await;
+    refused(api.call("POST", "/domains", new.clone()).await, "too old");
+    deployed(&api, "services: {web: {image: web, ports: ['80:80'], x-muster: {placement: {host: h2}}}}")
+        .await;
+    refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");
     world.stop().await;
 }

@@ -27,6 +27,9 @@ pub struct Metrics {
     /// Requests that the ingress proxy handled, by service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress: Vec<super::ServiceTraffic>,
+    /// TCP ports on which programs other than netd listen, in ascending order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub foreign_ports: Vec<u16>,
     /// So many messages like this were dropped before (R24).
     pub dropped_before: u64,
 }

@@ -73,12 +73,24 @@ impl Trim for WireGuardFacts {
 
 impl Trim for Metrics {
     fn trim(&mut self) {
-        let Self { seq: _, at, host, mesh, engine, agent: _, replicas, ingress, dropped_before: _ } = self;
+        let Self {
+            seq: _,
+            at,
+            host,
+            mesh,
+            engine,
+            agent: _,
+            replicas,
+            ingress,
+            foreign_ports,
+            dropped_before: _,
+        } = self;
         line(at, WORD);
         host.trim();
         mesh.trim();
         engine.trim();
         list(replicas, MAX_REPLICAS);
+        super::shorten(foreign_ports, 1024);
         super::shorten(ingress, MAX_REPLICAS);
     }
 }

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use model::Role;
 use model::hosting::ingress::{Order, Settings};
+use model::hosting::{ProjectWorld, Service};
 use model::service::ServiceSpec;
 use model::service::domain::{self, MAX_DOMAINS};
 use scheduler::certificates::lacks_wildcard;
@@ -21,7 +22,7 @@ use store::hosting::ingress::{IngressRows, IngressWrite};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{certificates, settings, views};
+use super::{certificates, conflicts, settings, views};
 use crate::context::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -64,6 +65,7 @@ async fn add(
     let world = context.store.project(body.project.as_str()).await?.ok_or_else(missing)?;
     let service = world.service(&body.service).ok_or_else(missing)?;
     let new = read(&body, &world.wanted(service).release.ok_or_else(missing)?.spec).map_err(invalid)?;
+    check_hosts(&context, &world, service).await?;
     let entry = caller
         .entry("domain.add", format!("domain/{new}"))
         .with(None, Some(json!({"service": owner, "domain": new})));
@@ -84,6 +86,21 @@ async fn add(
     let snapshot = context.services.ingress.snapshot().await?;
     let added = views::domains(&snapshot).into_iter().find(|it| it.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
+}
+
+async fn check_hosts(context: &Context, world: &ProjectWorld, service: &Service) -> Result<(), ApiError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    let mut refusals =
+        conflicts::of_hosts(&context.store, &context.services.live, &snapshot.rows.settings, None).await?;
+    for host in context.store.hosts().await? {
+        if !host.facts.ingress && world.replicas_of(&service.id).any(|it| it.host_id == host.id) {
+            refusals.push(format!(
+                "the service runs on {}, whose agent is too old for domains; upgrade it",
+                host.name
+            ));
+        }
+    }
+    if refusals.is_empty() { Ok(()) } else { Err(ApiError::conflict(refusals.join("; "))) }
 }
 
 fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, String> {
@@ -185,7 +202,7 @@ async fn change(
 ) -> Result<Json<Ingress>, ApiError> {
     caller.require(Role::Admin)?;
     let decide = |rows: &IngressRows| {
-        let new = settings::changed(rows.settings.clone(), body)?;
+        let new = settings::changed(rows.settings.clone(), body, context.services.networks)?;
         let entry = caller
             .entry("ingress.change", "ingress/settings")
             .with(Some(json!(rows.settings)), Some(json!(new)));

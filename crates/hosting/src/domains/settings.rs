@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use api::ingress::IngressChange;
 use axum::http::Uri;
 use ipnet::IpNet;
+use model::hosting::Subnet;
 use model::hosting::ingress::{LETS_ENCRYPT, Settings};
 use server_base::http::problem::ApiError;
 
@@ -15,7 +16,11 @@ fn invalid(field: &str, why: impl Into<String>) -> ApiError {
     ApiError::unprocessable(Some(field.to_owned()), why)
 }
 
-pub(super) fn changed(old: Settings, change: IngressChange) -> Result<Settings, ApiError> {
+pub(super) fn changed(
+    old: Settings,
+    change: IngressChange,
+    containers: Subnet,
+) -> Result<Settings, ApiError> {
     let new = Settings {
         http_port: change.http_port.unwrap_or(old.http_port),
         https_port: change.https_port.unwrap_or(old.https_port),
@@ -28,6 +33,13 @@ pub(super) fn changed(old: Settings, change: IngressChange) -> Result<Settings, 
     };
     if new.http_port == 0 || new.https_port == 0 || new.http_port == new.https_port {
         return Err(invalid("http_port", "the HTTP and HTTPS ports must differ and be between 1 and 65535"));
+    }
+    let overlaps = |range: &&String| range.parse::<Subnet>().is_ok_and(|it| it.overlaps(containers));
+    if let Some(range) = new.trusted_proxies.iter().find(overlaps) {
+        let why = format!(
+            "{range} overlaps the container range {containers}; give only the load balancers' addresses"
+        );
+        return Err(invalid("trusted_proxies", why));
     }
     let email = &new.acme_email;
     let plausible = email.len() <= 254

@@ -106,7 +106,9 @@ impl Snapshot {
             return;
         }
         let settings = &self.rows.settings;
-        let address = |it: &Replica| topology.replica_ip(host, it).filter(|_| self.is_reachable(&it.host_id));
+        // A host that has just reconnected may still be offline in this snapshot.
+        let is_up = |other: &HostId| other == host || self.is_reachable(other);
+        let address = |it: &Replica| topology.replica_ip(host, it).filter(|_| is_up(&it.host_id));
         let routes = scheduler::ingress::routes(&self.rows.domains, address);
         let ingress = Ingress {
             http_port: settings.http_port,

@@ -1,14 +1,13 @@
 //! Refuses plans whose domains are taken or cannot be served, or whose ports collide with the ingress.
 
-use model::hosting::Host;
+use model::hosting::ingress::Settings;
 use model::service::domain::Domain;
-use model::service::{Port, Protocol};
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 use server_base::clock;
 use store::StoreError;
-use store::hosting::ingress::IngressRows;
 
 use super::{Change, Outline, Planned, Services};
+use crate::domains::conflicts;
 
 pub(super) fn of(planned: &Planned) -> &[Domain] {
     planned.release.as_ref().map_or(&[], |it| &it.spec.domains)
@@ -44,56 +43,40 @@ pub(super) async fn check(services: &Services, mut outline: Outline) -> Result<O
             }
         }
     }
-    let collides = !owners.is_empty() && outline.planned.iter().any(|it| ingress_port(it, rows).is_some());
-    if adds_domain || collides {
-        check_hosts(services, &mut outline, rows, adds_domain).await?;
+    if !owners.is_empty() {
+        let refusals = port_conflicts(services, &outline, &rows.settings, adds_domain).await?;
+        outline.refusals.extend(refusals);
     }
     Ok(outline)
 }
 
-fn is_ingress_port(port: &Port, rows: &IngressRows) -> bool {
-    port.protocol == Protocol::Tcp && [rows.settings.http_port, rows.settings.https_port].contains(&port.host)
-}
-
-fn ingress_port(planned: &Planned, rows: &IngressRows) -> Option<u16> {
-    planned.release.as_ref()?.spec.ports.iter().find(|it| is_ingress_port(it, rows)).map(|it| it.host)
-}
-
-async fn check_hosts(
+async fn port_conflicts(
     services: &Services,
-    outline: &mut Outline,
-    rows: &IngressRows,
+    outline: &Outline,
+    settings: &Settings,
     adds_domain: bool,
-) -> Result<(), StoreError> {
-    let loads = services.store.host_loads(None, true).await?;
-    let all: Vec<Host> = loads.iter().map(|it| it.host.clone()).collect();
-    let hosts = scheduler::ingress::hosts(&all);
-    if hosts.is_empty() && adds_domain {
-        outline.refusals.push(
-            "no host can serve domains; upgrade a host agent, or check the hosts' `ingress` labels"
-                .to_owned(),
-        );
-    }
-    for load in loads.iter().filter(|load| hosts.iter().any(|it| it.id == load.host.id)) {
-        let host = &load.host.name;
-        let conflict = |service: &str, port| {
-            format!(
-                "{service}: the ingress on {host} needs port {port}; publish another port, or label the host ingress=false"
-            )
-        };
-        for planned in outline
-            .planned
-            .iter()
-            .filter(|it| it.hosts.contains(host) && (adds_domain || it.change != Change::Unchanged))
-        {
-            outline
-                .refusals
-                .extend(ingress_port(planned, rows).map(|port| conflict(&planned.service.name, port)));
+) -> Result<Vec<String>, StoreError> {
+    let mut refusals = match adds_domain {
+        true => {
+            conflicts::of_hosts(&services.store, &services.live, settings, Some(&outline.project.id)).await?
         }
-        for other in load.ports.iter().filter(|it| adds_domain && it.project_id != outline.project.id) {
-            let port = other.spec.ports.iter().find(|it| is_ingress_port(it, rows));
-            outline.refusals.extend(port.map(|port| conflict(&other.service, port.host)));
+        false => Vec::new(),
+    };
+    let mut own = Vec::new();
+    for planned in outline.planned.iter().filter(|it| adds_domain || it.change != Change::Unchanged) {
+        let Some(release) = &planned.release else { continue };
+        for host in &planned.hosts {
+            own.extend(
+                conflicts::published(&planned.service.name, &release.spec, host, settings)
+                    .map(|why| (host, why)),
+            );
         }
     }
-    Ok(())
+    if !own.is_empty() {
+        let all = services.store.hosts().await?;
+        let hosts = scheduler::ingress::hosts(&all);
+        own.retain(|(name, _)| hosts.iter().any(|it| it.name == **name));
+    }
+    refusals.extend(own.into_iter().map(|(_, why)| why));
+    Ok(refusals)
 }

@@ -1,0 +1,54 @@
+//! Reasons why the hosts cannot serve a new domain, for deployment plans and for `POST /domains`.
+
+use host_proto::id::ProjectId;
+use model::hosting::Host;
+use model::hosting::ingress::Settings;
+use model::service::{Protocol, ServiceSpec};
+use store::{Store, StoreError};
+
+use crate::live::LiveHosts;
+
+/// The refusal for a service that publishes an ingress port on an ingress host.
+pub(crate) fn published(
+    service: &str,
+    spec: &ServiceSpec,
+    host: &str,
+    settings: &Settings,
+) -> Option<String> {
+    let mut ports = spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp).map(|it| it.host);
+    let port = ports.find(|it| [settings.http_port, settings.https_port].contains(it))?;
+    Some(format!(
+        "{service}: the ingress on {host} needs port {port}; publish another port, or label the host ingress=false"
+    ))
+}
+
+/// All refusals. The ports of the project `replanned` are the caller's to check.
+pub(crate) async fn of_hosts(
+    store: &Store,
+    live: &LiveHosts,
+    settings: &Settings,
+    replanned: Option<&ProjectId>,
+) -> Result<Vec<String>, StoreError> {
+    let loads = store.host_loads(None, true).await?;
+    let all: Vec<Host> = loads.iter().map(|it| it.host.clone()).collect();
+    let hosts = scheduler::ingress::hosts(&all);
+    if hosts.is_empty() {
+        return Ok(vec![
+            "no host can serve domains; upgrade a host agent, or check the hosts' `ingress` labels"
+                .to_owned(),
+        ]);
+    }
+    let mut refusals = Vec::new();
+    for load in loads.iter().filter(|load| hosts.iter().any(|it| it.id == load.host.id)) {
+        let host = &load.host.name;
+        let others = load.ports.iter().filter(|it| Some(&it.project_id) != replanned);
+        refusals.extend(others.filter_map(|it| published(&it.service, &it.spec, host, settings)));
+        // The proxy would take such a port at that program's next restart.
+        let taken = live.look(&load.host.id).metrics.map(|it| it.foreign_ports).unwrap_or_default();
+        let port = [settings.http_port, settings.https_port].into_iter().find(|it| taken.contains(it));
+        refusals.extend(port.map(|port| {
+            format!("another program listens on port {port} of {host}; stop it and wait 30 s, or label the host ingress=false")
+        }));
+    }
+    Ok(refusals)
+}
