@@ -8,6 +8,8 @@ import subprocess
 
 import peers
 from muster import Muster, binary
+from test_trust import Fleet as TrustedFleet
+from test_trust import switched
 from world import BIN, Child, World, check, equal, wait_for
 
 COLLECTOR = """
@@ -91,9 +93,13 @@ def test_offered_packages_are_installed_upgraded_rolled_back_and_removed(world: 
     for version in ("2.0", "1.0"):
         fleet.roll("assignments rollback package/tool")
         installed(version)
-    fleet.roll("assignments rm package/tool --clear")
-    equal([file for file in files if file.exists()], [], "files left")
-    fleet.cli("packages rm tool --yes")
+    for line in ("assignments rm package/tool --yes", "packages rm tool --yes", "packages upload addon 1 2.0 --type addon"):
+        fleet.cli(line)
+    fleet.roll("packages rollout addon --all --batch 100")
+    equal(len(list(world.folder.glob("*/addon/current/addon"))), 4, "add-ons")
+    fleet.roll("assignments rm package/addon --clear")
+    equal(list(world.folder.glob("*/addon/current/addon")), [], "add-ons left")
+    installed("1.0")
 
 
 def test_offered_connection_settings_are_applied_or_reverted_and_a_token_is_rotated(world: World) -> None:
@@ -146,3 +152,19 @@ def test_offered_settings_rotate_the_upstream_supervisors_token_and_keep_tls_ver
     server.api("PUT", "/api/v1/connections/move", {"opamp": {"endpoint": other.url("ws")}})
     server.api("POST", "/api/v1/assignments", {"config": "connection/move", "selector": "", "batch_percent": 100})
     supervisor.line("certificate signed by unknown authority")
+
+
+def test_offered_settings_keep_a_bootstrap_certificate(world: World) -> None:
+    ca, cert, key = peers.certificate(world)
+    fleet = TrustedFleet(world, "--bootstrap-ca", str(ca), "--issue", "none")
+    flags = ["--ca", fleet.server.ca, "--cert", cert, "--key", key, "--state-dir", world.folder / "state", "--connection-settings"]
+    fleet.cli("connections", "set", "beat", "--heartbeat", "1s")
+    fleet.cli("connections", "rollout", "beat", "--all", "--batch", "100", "--yes")
+    equal(peers.our_agent(world, fleet.server.url("ws"), *flags).event("connection_settings")["status"], "APPLIED", "status")
+
+
+def test_offered_token_rotation_skips_agents_with_their_own_certificate(world: World) -> None:
+    fleet = TrustedFleet(world, "--issue", "certificate")
+    fleet.start("--token", fleet.server.enrolment)
+    fleet.until("certificates", switched)
+    equal(fleet.json("connections", "rotate-token", "1", "--yes")["rotation"]["remaining"], 0, "agents on the old token")

@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::Durability;
 
-/// A rotation and its progress. Replaced agents are not counted.
+/// A rotation and its progress. Replaced agents and those with a credential of their own are not counted.
 #[derive(Debug, Clone)]
 pub struct TokenRotation {
     /// The token that is being replaced.
@@ -76,7 +76,8 @@ impl Store {
     /// All rotations, newest first.
     pub async fn token_rotations(&self) -> Result<Vec<TokenRotation>, StoreError> {
         self.read(|reader| {
-            let agents = "SELECT count(*) FROM agent WHERE replaced_by IS NULL AND credential_id";
+            let agents = "SELECT count(*) FROM agent WHERE replaced_by IS NULL
+                          AND uid NOT IN (SELECT uid FROM agent_credential WHERE in_use = 1) AND credential_id";
             let mut statement = reader.conn.prepare_cached(&format!(
                 "SELECT o.id, o.sha256, n.id, n.label, n.created_at, r.key_id, r.ciphertext,
                      n.revoked_at IS NOT NULL AND (o.revoked_at IS NULL OR n.revoked_at < o.revoked_at),

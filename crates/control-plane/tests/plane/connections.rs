@@ -133,6 +133,11 @@ async fn otel_11_otel_12_destinations_come_with_the_first_answer_and_after_each_
         .when("both in sync", &path, |list| (0..2).all(|at| list["items"][at]["state"] == "in sync"))
         .await;
     assert!(!operator.done("GET", "/connections", Value::Null).await.to_string().contains("hunter"));
+    let moved = json!({ "own_metrics": { "endpoint": "https://b.example/v1/metrics" } });
+    operator.done("PUT", "/connections/own", moved).await;
+    set_revision(&operator, &own, 2).await;
+    let headers = take(&mut agent, Status::Applied).await.own_metrics.unwrap().headers;
+    assert_eq!(headers, Some(Default::default()), "the old key must not follow to the new endpoint");
     operator.done("DELETE", &format!("{own}?clear=true"), Value::Null).await;
     assert_eq!(take(&mut agent, Status::Applied).await.own_metrics, Some(Default::default()));
     world.stop().await;

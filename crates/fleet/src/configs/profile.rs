@@ -123,7 +123,7 @@ fn to_wire(settings: ConnectionSettings) -> wire::ConnectionSettingsOffers {
 fn destination(to: Destination) -> wire::OtherConnectionSettings {
     wire::OtherConnectionSettings {
         destination_endpoint: to.endpoint,
-        headers: headers(to.headers),
+        headers: Some(headers(to.headers)),
         certificate: to.certificate.map(|pem| wire::TlsCertificate {
             cert: pem.cert.into(),
             private_key: pem.private_key.into(),
@@ -140,12 +140,12 @@ fn destination(to: Destination) -> wire::OtherConnectionSettings {
         }),
         proxy: to.proxy.map(|proxy| wire::ProxyConnectionSettings {
             url: proxy.url,
-            connect_headers: headers(proxy.connect_headers),
+            connect_headers: Some(headers(proxy.connect_headers)),
         }),
     }
 }
 
-fn headers(headers: BTreeMap<String, String>) -> Option<wire::Headers> {
-    let headers: Vec<_> = headers.into_iter().map(|(key, value)| wire::Header { key, value }).collect();
-    (!headers.is_empty()).then_some(wire::Headers { headers })
+/// Sent even if empty. Unset means "unchanged", and the agent would send its old credentials to a new endpoint.
+fn headers(headers: BTreeMap<String, String>) -> wire::Headers {
+    wire::Headers { headers: headers.into_iter().map(|(key, value)| wire::Header { key, value }).collect() }
 }

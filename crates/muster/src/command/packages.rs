@@ -51,10 +51,7 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
             let client = client(&connection, global)?;
             revision(&client.package(&name).await?, version.as_deref())?;
             let what = format!("package/{name} {}", version.as_deref().unwrap_or("(all versions)"));
-            if !agree(
-                consent,
-                &format!("Delete {what}. Agents that still have it remove it with their next package offer."),
-            )? {
+            if !agree(consent, &format!("Delete {what} from the server. Agents that have it keep it."))? {
                 return Ok(());
             }
             client.delete_package(&name, version.as_deref()).await?;

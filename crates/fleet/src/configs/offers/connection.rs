@@ -3,7 +3,9 @@
 //! An agent reports one hash and one status for all of them. The hash therefore has a segment for each, so that a
 //! status can be attributed to the rollouts without remembering past offers.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use model::assignment::Desired;
+use model::trust::{Origin, Presented};
 use model::{RevisionId, Slot, TokenHash};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::ConnectionOffer;
@@ -149,14 +151,28 @@ fn compose(
 /// The agent's own credential, with the successor of its enrolment token if that is being rotated.
 fn credential(agent: &LiveAgent, offers: &Offers, plan: &Plan) -> OfferedCredential {
     let mut credential = offers.credential.as_deref().cloned().unwrap_or_default();
-    let rotates =
-        !plan.rotations.is_empty() && credential.authorization.is_none() && agent.data().is_approved();
+    let rotates = !plan.rotations.is_empty()
+        && uses_enrolment_token(agent)
+        && credential.authorization.is_none()
+        && agent.data().is_approved();
     let presented = agent.principal().origin.bearer().filter(|_| rotates);
     if let Some(successor) = presented.and_then(|token| plan.rotations.get(&TokenHash::of(token))) {
         credential.authorization.clone_from(&successor.authorization);
         credential.pending = true;
     }
     credential
+}
+
+fn uses_enrolment_token(agent: &LiveAgent) -> bool {
+    agent.principal().presented == Presented::Shared(Origin::Token)
+}
+
+/// The certificate that the agent authenticated with. It has the key.
+fn presented_certificate(agent: &LiveAgent) -> Option<wire::TlsCertificate> {
+    let der = agent.peer().certificate.as_deref().filter(|_| !uses_enrolment_token(agent))?;
+    let lines: Vec<_> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
+    let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"));
+    Some(wire::TlsCertificate { cert: pem.into(), ..Default::default() })
 }
 
 /// Fills in what the agent would otherwise lose: offered settings replace its endpoint, headers and certificate.
@@ -171,7 +187,8 @@ fn complete(
         let endpoint = Some(credential.endpoint).filter(|endpoint| !endpoint.is_empty());
         opamp.destination_endpoint = endpoint.unwrap_or_else(|| origin.endpoint(agent.transport(), tls));
     }
-    opamp.certificate = credential.certificate.or(opamp.certificate.take());
+    opamp.certificate =
+        credential.certificate.or(opamp.certificate.take()).or_else(|| presented_certificate(agent));
     let is_authorization = |header: &wire::Header| header.key.eq_ignore_ascii_case("authorization");
     let assigned = opamp.headers.as_ref().is_some_and(|set| set.headers.iter().any(is_authorization));
     let presented = origin.authorization.as_deref().filter(|_| !assigned).map(str::to_owned);

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::assignment::Desired;
-use model::{Attributes, RevisionId, Slot};
+use model::assignment::slot::PACKAGE_PREFIX;
+use model::{AssignmentId, Attributes, RevisionId, Slot};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::PackagesOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message, PackageStatusEnum as Status};
@@ -11,12 +12,14 @@ use opamp_server::Transport;
 
 use super::{Common, Offers, Outcome};
 use crate::configs::Plan;
-use crate::configs::catalogue::{Build, platform};
+use crate::configs::catalogue::platform;
 use crate::configs::placed::fit_for_people;
 use crate::opamp::LiveAgent;
 
 /// The most package statuses that are kept per agent.
 const MAX_STATUSES: usize = 1024;
+/// Longer than any name or version of ours.
+const MAX_NAME: usize = 128;
 
 type Hash = Option<[u8; 32]>;
 
@@ -32,6 +35,8 @@ pub(super) struct Statuses {
 
 #[derive(Debug)]
 struct Reported {
+    name: Box<str>,
+    version: Box<str>,
     has: Hash,
     offered: Hash,
     /// What became of `offered`.
@@ -49,7 +54,9 @@ impl Statuses {
     pub(super) fn update(&mut self, encoded: &[u8], agent: &LiveAgent, plan: &Plan) {
         let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
         let clean = |text: &str| fit_for_people(&plan.secrets.scrubber.text(text));
-        let packages = statuses.packages.values().take(MAX_STATUSES).map(|package| Reported {
+        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| Reported {
+            name: name.chars().take(MAX_NAME).collect(),
+            version: package.agent_has_version.chars().take(MAX_NAME).collect(),
             has: package.agent_has_hash[..].try_into().ok(),
             offered: package.server_offered_hash[..].try_into().ok(),
             outcome: match (package.status(), &package.download_details) {
@@ -86,9 +93,20 @@ impl Statuses {
         self.packages.iter().flatten()
     }
 
-    /// The installed packages that came from this server.
-    fn installed<'p>(&self, plan: &'p Plan) -> impl Iterator<Item = &'p Build> {
-        self.iter().filter_map(|one| plan.catalogue.by_hash(&one.has?))
+    /// The installed packages that came from an offer, as entries that leave them unchanged. Agents compare the hash
+    /// first, so a version that was deleted from the server needs no file.
+    fn installed(&self, plan: &Plan, endpoint: &str) -> BTreeMap<String, wire::PackageAvailable> {
+        let entry = |one: &Reported| {
+            let hash = one.has?;
+            let known = plan.catalogue.by_hash(&hash).map(|build| build.available(endpoint, false));
+            let deleted = one.offered.map(|_| wire::PackageAvailable {
+                version: one.version.to_string(),
+                hash: hash.to_vec().into(),
+                ..Default::default()
+            });
+            Some((one.name.to_string(), known.or(deleted)?))
+        };
+        self.iter().filter_map(entry).collect()
     }
 
     /// The state of one package. `goal` is the version that its assignment rolls out.
@@ -100,8 +118,8 @@ impl Statuses {
         capabilities: AgentCapabilities,
     ) -> Outcome {
         if let Desired::Clear(id) = desired {
-            let package = plan.assignment(id).map(|one| one.config);
-            let remains = self.installed(plan).any(|build| Some(build.row.package) == package);
+            let remains =
+                self.iter().any(|one| one.has.is_some() && Some(&*one.name) == package_name(plan, id));
             return if remains { Outcome::Offered } else { Outcome::Applied };
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
@@ -140,36 +158,39 @@ impl Statuses {
 
 /// Gives the session the agent's set of packages.
 pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Common) {
-    let endpoint = || agent.principal().origin.endpoint(Transport::Http, common.tls);
-    let offer = builds(offers, plan).map(|builds| {
-        let entry = |(build, assigned): (&Build, bool)| {
-            (build.row.file.name.clone(), build.available(&endpoint(), assigned))
-        };
-        PackagesOffer::new(builds.into_values().map(entry).collect())
-    });
+    let offer = compose(agent, offers, plan, common.tls).map(PackagesOffer::new);
     if agent.read(|session| session.offered_packages().map(|(offer, _)| offer) != offer.as_ref()) {
         agent.offer_packages(offer.map(|offer| common.packages.intern(offer)));
     }
 }
 
-/// The builds to offer, and whether each is assigned; `None` if no assignment has released or cleared anything.
-fn builds<'p>(offers: &Offers, plan: &'p Plan) -> Option<BTreeMap<Slot, (&'p Build, bool)>> {
+/// The packages to offer; `None` if no assignment has released or cleared anything.
+fn compose(
+    agent: &LiveAgent,
+    offers: &Offers,
+    plan: &Plan,
+    tls: bool,
+) -> Option<BTreeMap<String, wire::PackageAvailable>> {
+    let mut slots = offers.slots.iter().filter(|one| matches!(one.slot, Slot::Package(_))).peekable();
+    slots.peek()?;
+    let endpoint = agent.principal().origin.endpoint(Transport::Http, tls);
     // Agents delete what an offer omits, so a package stays in it until an assignment replaces or clears it.
-    let installed = offers.packages.installed(plan);
-    let mut builds: BTreeMap<_, _> =
-        installed.map(|build| (Slot::Package(build.row.package), (build, false))).collect();
-    let mut managed = false;
-    for one in offers.slots.iter().filter(|one| matches!(one.slot, Slot::Package(_))) {
-        let desired = one.tracked.desired;
-        match desired
-            .revision()
-            .and_then(|revision| plan.catalogue.build(revision, &offers.packages.platform))
-        {
-            Some(build) => builds.insert(one.slot, (build, true)),
-            None if matches!(desired, Desired::Clear(_)) => builds.remove(&one.slot),
-            None => continue,
+    let (mut packages, mut managed) = (offers.packages.installed(plan, &endpoint), false);
+    for desired in slots.map(|one| one.tracked.desired) {
+        let build =
+            desired.revision().and_then(|revision| plan.catalogue.build(revision, &offers.packages.platform));
+        match (build, desired) {
+            (Some(build), _) => {
+                packages.insert(build.row.file.name.clone(), build.available(&endpoint, true))
+            }
+            (None, Desired::Clear(id)) => packages.remove(package_name(plan, id)?),
+            (None, _) => continue,
         };
         managed = true;
     }
-    managed.then_some(builds)
+    managed.then_some(packages)
+}
+
+fn package_name(plan: &Plan, assignment: AssignmentId) -> Option<&str> {
+    plan.revision(plan.assignment(assignment)?.goal()?)?.config.strip_prefix(PACKAGE_PREFIX)
 }
