@@ -31,6 +31,9 @@ class Fleet:
         self.env = {"MUSTER_URL": self.server.ready["console"], "MUSTER_TOKEN": self.server.token,
                     "MUSTER_FINGERPRINT": self.server.api("GET", "/api/v1/overview")["ca_fingerprint"], "XDG_CONFIG_HOME": str(world.folder)}
         self.cli("certificates", "policy", *policy)
+        # Otherwise an offered credential sets the polling interval to 30 seconds.
+        self.cli("connections", "set", "quick", "--heartbeat", "1s")
+        self.cli("connections", "rollout", "quick", "--all", "--batch-percent", "100", "--yes")
 
     def cli(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(self.server.command(*words), env=os.environ | self.env, stdin=subprocess.DEVNULL,
@@ -107,6 +110,7 @@ def test_registration_on_first_use_by_rule_then_token_rotation(world: World) -> 
     fleet.cli("certificates", "rotate", "--all", "--yes")
     fleet.until("new tokens", lambda one: switched(one) and one["credential"] != first[one["name"]]["credential"])
     check(not any("mag_" in line for line in fleet.server.child.lines), "a token is in the server's log")
+    check(all(len(child.of("connection_settings")) < 10 for child in fleet.agents.values()), "offers are repeated in a loop")
     fleet.revoke_all()
 
 
@@ -128,6 +132,18 @@ def test_a_rejected_csr_reaches_the_agent(world: World) -> None:
     fleet.cli("certificates", "reject", *fleet.agents)
     for child in fleet.agents.values():
         child.line("the CSR was rejected")
+
+
+def test_supervisor_switches_to_a_client_certificate(world: World) -> None:
+    server = Muster(world, tls=True)
+    server.api("PATCH", "/api/v1/trust/policy", {"issue": "certificate"})
+    text = peers.SUPERVISOR.format(url=server.url("ws"), token=server.enrolment, name="real", collector=BIN / "collector",
+                                   storage=world.folder / "storage", tls=f"ca_file: {server.ca}",
+                                   args='["--set=service.telemetry.metrics.level=none"]')
+    config = world.folder / "supervisor.yaml"
+    config.write_text(text.replace("capabilities:", "capabilities:\n  accepts_opamp_connection_settings: true"))
+    world.start("supervisor", [BIN / "opampsupervisor", "--config", config], stop=signal.SIGINT)
+    wait_for("mTLS", lambda: any(map(switched, server.api("GET", "/api/v1/trust/agents")["items"])), pause=0.2)
 
 
 def missing_components(fleet: Fleet, count: int) -> list[list[str]]:

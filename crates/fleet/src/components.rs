@@ -1,8 +1,10 @@
 //! Available components: requests the full list when an agent reports an unknown hash, and caches it by that hash.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
+use opamp_proto::server::Kept;
 use opamp_proto::{Part, wire};
 use opamp_server::StatusReport;
 use server_base::lock;
@@ -12,6 +14,7 @@ use crate::opamp::LiveAgent;
 
 const MAX_HASH: usize = 128;
 const MAX_CACHED: usize = 1024 * 1024;
+const RETRY_SECONDS: [u64; 3] = [3, 60, 300];
 
 /// The hashes whose components are in the store. Clones share them.
 #[derive(Debug, Clone)]
@@ -27,7 +30,7 @@ impl Components {
     }
 
     /// Handles a report. Only approved agents fill the cache, because other agents' previews rely on it.
-    pub(crate) fn reported(&self, agent: &LiveAgent, report: &StatusReport<'_>) {
+    pub(crate) fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
         let part = Part::AvailableComponents;
         let Some(raw) = report.raw(part).filter(|_| report.changed().contains(part)) else { return };
         let Some(wire::AvailableComponents { components, hash }) = report.part(part) else { return };
@@ -36,7 +39,9 @@ impl Components {
         }
         if components.is_empty() {
             // Fails only for an agent without the capability, which must not be asked.
-            let _ = agent.request_components();
+            if agent.request_components().is_ok() && report.is_first() {
+                tokio::spawn(repeat_request(Arc::downgrade(agent), Kept::of(raw, false)));
+            }
         } else if agent.data().is_approved()
             && (1..=MAX_HASH).contains(&hash.len())
             && raw.len() <= MAX_CACHED
@@ -52,5 +57,17 @@ impl Components {
             vec![hash]
         });
         lock(&self.cached).retain(|hash| !missing.contains(hash));
+    }
+}
+
+/// Asks again while `unanswered` is the agent's last report: a polling agent can lose the response with the request.
+async fn repeat_request(agent: Weak<LiveAgent>, unanswered: Kept) {
+    for seconds in RETRY_SECONDS {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        let Some(agent) = agent.upgrade() else { return };
+        let answered = agent.read(|session| session.part(Part::AvailableComponents) != Some(&unanswered));
+        if answered || agent.request_components().is_err() {
+            return;
+        }
     }
 }

@@ -99,7 +99,7 @@ async fn cust_3_cust_4_custom_messages_are_ordered_and_bounded_in_both_direction
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn components_8_components_9_an_unknown_hash_is_requested_once_and_the_preview_uses_it() {
+async fn components_8_components_9_an_unknown_hash_is_requested_and_cached_and_the_preview_uses_it() {
     const ASK: u64 = wire::ServerToAgentFlags::ReportAvailableComponents as u64;
     let server = Server::start(json!({})).await;
     let [mut first, mut second, mut third] = [1, 2, 3].map(|number| {
@@ -110,6 +110,7 @@ async fn components_8_components_9_an_unknown_hash_is_requested_once_and_the_pre
         agent
     });
     assert_eq!(first.ask(&server).await.flags & ASK, ASK);
+    testkit::until_async("a repeated request", async || first.ask(&server).await.flags & ASK == ASK).await;
     let sub_component_map = [("otlp".to_owned(), wire::ComponentDetails::default())].into();
     let receivers = wire::ComponentDetails { sub_component_map, ..Default::default() };
     first.report.available_components.as_mut().unwrap().components.insert("receivers".into(), receivers);
