@@ -24,6 +24,18 @@ def test_conn_38_our_client_rotates_its_token_and_reverts_a_bad_one(world: World
     check(b"Bearer old" not in stored.read_bytes() and b"wrong" not in stored.read_bytes(), "other tokens are forgotten")
 
 
+def test_our_client_recovers_from_a_revoked_stored_token_when_restarted(world: World) -> None:
+    session = Session(world, "ws", "--connection-settings")
+    session.applies(destinationEndpoint=session.server.url("http"), headers=bearer("new"))
+    session.agent.stop()
+    session.server.child.kill()
+    session.server.flags = ("-token", "fresh")
+    session.server.start()
+    peers.our_agent(world, *session.arguments, "--token", "fresh")
+    wait_for("a cleared status", lambda: {} in session.received("connectionSettingsStatus"))
+    equal(session.rejects("401", headers=bearer("new"))["authorization"], "Bearer fresh", "token after a revert")
+
+
 def test_conn_15_our_client_resumes_a_candidate_after_sigkill(world: World) -> None:
     session = Session(world, "ws", "--connection-settings")
     second = peers.GoServer(world, "-token", "new", label="second")

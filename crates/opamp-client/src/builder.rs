@@ -1,6 +1,8 @@
 //! Describes a client before it starts. Values given here are in the first report, and giving one sets the
 //! capability that goes with it; what lets the server change the agent has to be asked for (SEC-16).
 
+mod optional;
+
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +24,7 @@ use crate::headers::{FixedHeaders, HeadersProvider};
 use crate::runner::Runner;
 use crate::storage::{MemoryStorage, Storage};
 use crate::tls::{InvalidTls, Tls};
-use crate::{Client, Endpoint, InvalidEndpoint, OtherConnections, Packages};
+use crate::{Client, Endpoint, InvalidEndpoint};
 
 /// A client that has not started.
 pub struct Builder {
@@ -143,85 +145,6 @@ impl Builder {
     #[must_use]
     pub fn accept_restart(self) -> Self {
         self.with(Bit::AcceptsRestartCommand)
-    }
-
-    /// Lets the server change the OpAMP endpoint, headers, certificate, TLS options, proxy and heartbeat interval.
-    /// Accepted settings are stored, and override the builder's on later starts.
-    #[must_use]
-    pub fn accept_connection_settings(self) -> Self {
-        self.with_settings(Bit::AcceptsOpAmpConnectionSettings)
-    }
-
-    /// Obtains a client certificate through a CSR and keeps it renewed. Implies
-    /// [`Self::accept_connection_settings`] and needs durable storage.
-    #[must_use]
-    pub fn request_certificate(mut self) -> Self {
-        self.flows.request_certificate = true;
-        self.accept_connection_settings()
-    }
-
-    /// Lets the server configure the agent's other connections. `apply` gets all of them whenever they change: at the
-    /// start, for an offer, and when an offer is reverted. An error, or taking over 60 s, fails the offer.
-    #[must_use]
-    pub fn accept_other_connections<R>(
-        mut self,
-        apply: impl Fn(OtherConnections) -> R + Send + Sync + 'static,
-    ) -> Self
-    where
-        R: Future<Output = Result<(), String>> + Send + 'static,
-    {
-        self.flows.other_connections = Some(Box::new(move |connections| Box::pin(apply(connections))));
-        self.with_settings(Bit::AcceptsOtherConnectionSettings)
-    }
-
-    /// Exports these providers' metrics, traces and logs to the destinations that the server offers.
-    #[cfg(feature = "own-telemetry")]
-    #[must_use]
-    pub fn own_telemetry(mut self, telemetry: crate::OwnTelemetry) -> Self {
-        self.flows.telemetry = Some(telemetry);
-        self.with_settings(Bit::ReportsOwnMetrics).with(Bit::ReportsOwnTraces).with(Bit::ReportsOwnLogs)
-    }
-
-    fn with_settings(mut self, class: Bit) -> Self {
-        self.flows.connection_settings = true;
-        self.with(class).with(Bit::ReportsConnectionSettingsStatus)
-    }
-
-    /// Lets the server install, upgrade and remove packages.
-    #[must_use]
-    pub fn accept_packages(mut self, packages: Packages) -> Self {
-        self.flows.packages = Some(packages);
-        self.with(Bit::AcceptsPackages).with(Bit::ReportsPackageStatuses)
-    }
-
-    /// Announces the custom capabilities whose messages the agent sends and receives.
-    #[must_use]
-    pub fn custom_capabilities(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.status(Status::CustomCapabilities(names.into_iter().map(Into::into).collect()))
-    }
-
-    /// How many outgoing custom messages may wait: 64 by default.
-    #[must_use]
-    pub fn custom_message_queue(mut self, capacity: usize) -> Self {
-        self.flows.custom_queue = Some(capacity);
-        self
-    }
-
-    /// Reports the components of the agent's build: their hash, and all of them when the server asks.
-    #[must_use]
-    pub fn available_components(
-        self,
-        components: std::collections::BTreeMap<String, wire::ComponentDetails>,
-    ) -> Self {
-        self.with(Bit::ReportsAvailableComponents).status(Status::AvailableComponents(components))
-    }
-
-    /// Limits offered endpoints, proxies, downloads and redirects to the builder's own host and these.
-    /// `*.example.com` matches subdomains. By default every host is allowed.
-    #[must_use]
-    pub fn allowed_hosts(mut self, hosts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.allowed_hosts = Some(hosts.into_iter().map(|host| host.as_ref().to_ascii_lowercase()).collect());
-        self
     }
 
     /// Any part of the status at the start. The capability that it needs has to be set beside it.

@@ -135,6 +135,17 @@ impl Flows {
             }
             Action::PrepareSettings(candidate) => self.prepare(candidate, session, now),
             Action::UseCandidateSettings => self.on_trial = true,
+            Action::UseAcceptedSettings => self.on_trial = false,
+            Action::UseLocalSettings => {
+                tracing::warn!("the server refused the stored credentials; trying the local configuration");
+                self.candidate =
+                    Some(Arc::new(self.local.local_routes(self.accepted.borrow().telemetry.clone())));
+                self.on_trial = true;
+            }
+            Action::SettingsReset => {
+                (self.on_trial, self.renewal_check) = (false, now);
+                self.accepted.send_replace(self.candidate.take()?);
+            }
             Action::SettingsResolved(status) => {
                 return Some(self.resolved(status, session.connection_state(), now));
             }

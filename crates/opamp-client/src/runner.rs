@@ -153,7 +153,10 @@ impl Runner {
     /// False: the session is over.
     async fn carry_out(&mut self) -> bool {
         while let Some(action) = self.session.poll_action() {
-            let switches = matches!(action, Action::UseCandidateSettings | Action::UseAcceptedSettings);
+            let switches = matches!(
+                action,
+                Action::UseCandidateSettings | Action::UseAcceptedSettings | Action::UseLocalSettings
+            );
             let now = self.now();
             if let Some(notification) = self.flows.perform(action, &mut self.session, now).await {
                 self.events.notify(notification);

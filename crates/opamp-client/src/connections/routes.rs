@@ -36,15 +36,20 @@ pub(crate) struct Routes {
 }
 
 impl LocalSettings {
-    /// Blocks while it reads the system's CAs.
-    pub(crate) fn routes(&self, settings: &wire::ConnectionSettingsOffers) -> Result<Routes, String> {
-        let mut routes = Routes {
+    /// The locally configured OpAMP route, beside these telemetry routes.
+    pub(crate) fn local_routes(&self, telemetry: [Option<Arc<Way>>; 3]) -> Routes {
+        Routes {
             opamp: Arc::new(self.way.clone()),
             fallback: None,
             tls: self.tls.clone(),
             local_tls: self.tls.clone(),
-            telemetry: Default::default(),
-        };
+            telemetry,
+        }
+    }
+
+    /// Blocks while it reads the system's CAs.
+    pub(crate) fn routes(&self, settings: &wire::ConnectionSettingsOffers) -> Result<Routes, String> {
+        let mut routes = self.local_routes(Default::default());
         if let Some(offer) = &settings.opamp {
             self.opamp(offer, &mut routes).map_err(|reason| format!("opamp: {reason}"))?;
         }

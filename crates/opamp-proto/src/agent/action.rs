@@ -21,6 +21,10 @@ pub enum Action {
     UseCandidateSettings,
     /// Drop any open connection and use the accepted settings from the next attempt on.
     UseAcceptedSettings,
+    /// Drop any open connection and use the local configuration, because the stored credentials were refused.
+    UseLocalSettings,
+    /// The local configuration worked, and the accepted OpAMP settings were discarded.
+    SettingsReset,
     /// The candidate was committed (APPLIED) or discarded (FAILED).
     SettingsResolved(wire::ConnectionSettingsStatus),
     /// The pending CSR was refused, or its certificate did not work.

@@ -3,6 +3,7 @@
 //! ```text
 //! Idle ─ offer or restart ─▶ Preparing ─ OpAMP settings differ ─▶ Leaving ─▶ Trying ─▶ Idle
 //!                                └─ invalid, or no reconnect needed ─▶ Idle
+//! Idle ─ stored credentials refused at startup ─▶ TryingLocal ─▶ Idle
 //! ```
 
 use std::collections::VecDeque;
@@ -34,6 +35,7 @@ pub(super) enum Phase {
     Idle,
     Preparing,
     Leaving,
+    TryingLocal,
     Trying {
         failures: u32,
     },
@@ -48,6 +50,8 @@ pub(super) struct Connection {
     pub(super) csr_sent: bool,
     local: wire::OpAmpConnectionSettings,
     revert_pending: bool,
+    /// Whether a server has answered this process.
+    pub(super) was_online: bool,
     queued: VecDeque<Offers>,
 }
 
@@ -59,7 +63,7 @@ impl std::fmt::Debug for Connection {
 
 impl Connection {
     pub(super) fn is_trying(&self) -> bool {
-        matches!(self.phase, Phase::Trying { .. })
+        matches!(self.phase, Phase::Trying { .. } | Phase::TryingLocal)
     }
 
     /// The part of the settings that only a new connection can verify.
@@ -73,7 +77,10 @@ impl Connection {
 
     fn transport(&self) -> Transport {
         let candidate = self.state.candidate.as_ref().filter(|_| self.is_trying());
-        let endpoint = self.dial_settings(candidate.unwrap_or(&self.state.accepted)).destination_endpoint;
+        let endpoint = match self.phase {
+            Phase::TryingLocal => self.local.destination_endpoint.clone(),
+            _ => self.dial_settings(candidate.unwrap_or(&self.state.accepted)).destination_endpoint,
+        };
         if endpoint.trim_start().starts_with(['w', 'W']) { Transport::WebSocket } else { Transport::Http }
     }
 }
@@ -193,6 +200,8 @@ impl AgentSession {
         if self.connection.phase == Phase::Leaving {
             self.connection.phase = Phase::Trying { failures: 0 };
             self.actions.push_back(Action::UseCandidateSettings);
+        } else if self.connection.phase == Phase::TryingLocal {
+            self.actions.push_back(Action::UseLocalSettings);
         } else if revert {
             self.actions.push_back(Action::UseAcceptedSettings);
         } else {
@@ -208,7 +217,7 @@ impl AgentSession {
     /// Counts a failed attempt against the candidate, if one is on trial. Returns the pause before the next attempt.
     pub(super) fn trial_failed(&mut self, failure: &Failure, pause: Duration) -> Duration {
         let (Phase::Trying { failures }, None) = (&mut self.connection.phase, self.stopping) else {
-            return pause;
+            return self.alternate_with_local(failure, pause);
         };
         *failures += 1;
         let transient = match failure {
@@ -225,7 +234,42 @@ impl AgentSession {
         Duration::ZERO
     }
 
-    pub(super) fn resolve_candidate(&mut self, result: Result<(), String>) {
+    /// Restarting an agent with a new local token must recover it from revoked stored credentials. Only a 401 or 403
+    /// triggers this: anyone on the path could cause a network or TLS error to bring back older trust settings.
+    fn alternate_with_local(&mut self, failure: &Failure, pause: Duration) -> Duration {
+        let connection = &mut self.connection;
+        match (connection.phase, failure) {
+            (Phase::TryingLocal, _) => {
+                connection.phase = Phase::Idle;
+                connection.revert_pending = true;
+                pause.max(self.timing.throttle_min)
+            }
+            (Phase::Idle, Failure::Status { code: 401 | 403, .. })
+                if !connection.was_online
+                    && connection.dial_settings(&connection.state.accepted) != connection.local =>
+            {
+                connection.phase = Phase::TryingLocal;
+                Duration::ZERO
+            }
+            _ => pause,
+        }
+    }
+
+    pub(super) fn trial_succeeded(&mut self) {
+        if self.connection.phase != Phase::TryingLocal {
+            return self.resolve_candidate(Ok(()));
+        }
+        self.connection.phase = Phase::Idle;
+        self.offered_heartbeat = None;
+        // An empty status makes the server offer its settings again.
+        let state = &mut self.connection.state;
+        (state.accepted.opamp, state.status, state.offer_id) = (None, None, Bytes::new());
+        self.parts.set(Status::ConnectionSettingsStatus(wire::ConnectionSettingsStatus::default()));
+        self.persist_connection();
+        self.actions.push_back(Action::SettingsReset);
+    }
+
+    fn resolve_candidate(&mut self, result: Result<(), String>) {
         let Some(candidate) = self.connection.state.candidate.take() else { return };
         self.connection.phase = Phase::Idle;
         if let Some(offered) = certificate(&candidate) {

@@ -96,7 +96,7 @@ pub(super) fn merge(mut settings: Offers, offer: Offers) -> Offers {
     settings
 }
 
-/// An empty endpoint turns the signal off and forgets its credentials.
+/// An empty endpoint turns the signal off and forgets its credentials. Headers do not follow it to another origin.
 fn merge_telemetry(
     slot: &mut Option<wire::TelemetryConnectionSettings>,
     new: Option<wire::TelemetryConnectionSettings>,
@@ -104,8 +104,10 @@ fn merge_telemetry(
     let Some(new) = new else { return };
     let old = slot.take().unwrap_or_default();
     if !new.destination_endpoint.is_empty() {
+        let same_origin =
+            new.destination_endpoint.split('/').take(3).eq(old.destination_endpoint.split('/').take(3));
         *slot = Some(wire::TelemetryConnectionSettings {
-            headers: new.headers.or(old.headers),
+            headers: new.headers.or(old.headers.filter(|_| same_origin)),
             tls: merge_tls(old.tls, new.tls),
             proxy: new.proxy.or(old.proxy),
             ..new

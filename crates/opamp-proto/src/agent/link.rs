@@ -183,7 +183,7 @@ impl AgentSession {
                 let pause = self.trial_failed(&Failure::Protocol(reason.clone()), Duration::ZERO);
                 return self.retreat(now, pause, reason.clone());
             }
-            self.resolve_candidate(Ok(()));
+            self.trial_succeeded();
         }
         self.unanswered = None;
         self.unconfirmed = PartSet::EMPTY;
@@ -195,6 +195,7 @@ impl AgentSession {
         }
         if !self.online {
             self.online = true;
+            self.connection.was_online = true;
             self.connection.csr_sent = false;
             self.event(Event::Connected { server: self.server });
         }

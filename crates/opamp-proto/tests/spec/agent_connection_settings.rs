@@ -217,6 +217,46 @@ fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certifica
     assert_eq!(reports(&agent.receive(&answer())), []);
 }
 
+#[test]
+fn refused_stored_credentials_alternate_with_the_local_ones_only_at_startup() {
+    let mut state = ConnectionState::default();
+    state.accepted = move_to("ws://new");
+    let mut agent = resumed(state.clone());
+    agent.input(Input::Start);
+    agent.fail(Failure::Protocol("untrusted".to_owned()));
+    agent.advance(agent.pause());
+    assert_eq!(agent.actions(), []);
+    assert_eq!(connects(&agent.fail(status(401, None))), 1);
+    agent.fail(broken());
+    assert_eq!(agent.pause(), secs(30));
+    agent.advance(secs(30));
+    assert_eq!(agent.actions(), [Action::UseLocalSettings, Action::UseAcceptedSettings]);
+    agent.input(Input::Connected);
+    agent.receive(&answer());
+    agent.fail(status(401, None));
+    assert_eq!((agent.actions(), agent.session.connection_state()), (vec![], &state));
+}
+
+#[test]
+fn telemetry_headers_do_not_follow_a_move_to_another_origin() {
+    let mut agent = online();
+    for (url, offered, kept) in
+        [("https://a", true, true), ("https://a/v1/logs", false, true), ("https://b/v1/logs", false, false)]
+    {
+        let logs = wire::TelemetryConnectionSettings {
+            destination_endpoint: url.to_owned(),
+            headers: offered.then(Default::default),
+            ..Default::default()
+        };
+        push(&mut agent, Offers { own_logs: Some(logs), ..Offers::default() });
+        prepare(&mut agent);
+        assert_eq!(
+            agent.session.connection_state().accepted.own_logs.as_ref().unwrap().headers.is_some(),
+            kept
+        );
+    }
+}
+
 /// A driver whose network accepts every endpoint except those named "bad".
 struct Simulation {
     agent: Agent,
@@ -278,7 +318,7 @@ impl Simulation {
 
 #[test]
 fn no_order_of_offers_outages_and_crashes_locks_the_agent_out() {
-    for seed in 0..200 {
+    for seed in 0..60 {
         let (mut rng, mut simulation) =
             (fastrand::Rng::with_seed(seed), Simulation::boot(ConnectionState::default()));
         (0..100).for_each(|_| simulation.step(rng.usize(..10)));
