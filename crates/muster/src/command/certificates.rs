@@ -82,6 +82,11 @@ async fn decide(
         TrustDecision { action: action.to_owned(), agents, selector, csr_fingerprint, dry_run: true };
     let sentence = |verb: &str, count: u64| format!("{verb} {}.", counted(count, "agent", "agents"));
     if asks {
+        if action == "reset" {
+            output::warning(
+                "an agent with its own credential may stay offline until you delete that credential on its host",
+            );
+        }
         let preview = client.decide_trust(&decision).await?;
         if !agree_as(args.consent, format, &preview, &sentence(plan, preview.changed))? {
             return Ok(());
