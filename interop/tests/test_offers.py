@@ -163,8 +163,12 @@ def test_offered_settings_keep_a_bootstrap_certificate(world: World) -> None:
     equal(peers.our_agent(world, fleet.server.url("ws"), *flags).event("connection_settings")["status"], "APPLIED", "status")
 
 
-def test_offered_token_rotation_skips_agents_with_their_own_certificate(world: World) -> None:
-    fleet = TrustedFleet(world, "--issue", "certificate")
+def test_offered_rollouts_skip_unapproved_agents_and_rotations_those_with_a_certificate(world: World) -> None:
+    fleet = TrustedFleet(world, "--require-approval", "--issue", "certificate")
     fleet.start("--token", fleet.server.enrolment)
+    fleet.until("the queue", lambda one: one["state"] == "pending")
+    preview = fleet.json("assignments", "preview", "all", "--all")
+    equal([one["reason"] for one in preview["agents"]], ["the agent is not approved"] * 4, "the preview")
+    fleet.cli("certificates", "approve", "--all", "--yes")
     fleet.until("certificates", switched)
     equal(fleet.json("connections", "rotate-token", "1", "--yes")["rotation"]["remaining"], 0, "agents on the old token")

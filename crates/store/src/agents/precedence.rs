@@ -4,6 +4,7 @@ use model::{AssignmentId, Selector, Slot};
 use opamp_proto::AgentCapabilities;
 use rusqlite::Connection;
 
+use super::preview::UNAPPROVED;
 use super::select::Selected;
 use crate::error::StoreError;
 use crate::store::Store;
@@ -56,10 +57,11 @@ impl Store {
 
 /// Every row number up to the last agent's.
 fn rows(conn: &Connection, slot: Slot, epoch: u64) -> Result<Vec<Row>, StoreError> {
-    let mut statement = conn.prepare_cached(
-        "SELECT id, capabilities, owner_epoch = ?2 AND disconnected_at IS NULL
-         FROM agent WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))",
-    )?;
+    let mut statement = conn.prepare_cached(&format!(
+        "SELECT id, CASE WHEN {UNAPPROVED} THEN 0 ELSE capabilities END,
+             owner_epoch = ?2 AND disconnected_at IS NULL
+         FROM agent a WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))"
+    ))?;
     let mut found = statement.query((slot != Slot::Config, signed(epoch)))?;
     let mut rows = Vec::new();
     while let Some(row) = found.next()? {

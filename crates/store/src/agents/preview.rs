@@ -13,6 +13,9 @@ use crate::reader::Reader;
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
+/// Whether agent `a` awaits approval, or was rejected or revoked.
+pub(super) const UNAPPROVED: &str = "a.uid IN (SELECT uid FROM agent_trust WHERE approval <> 'approved')";
+
 /// A question for a preview.
 #[derive(Debug, Clone)]
 pub struct PreviewQuery {
@@ -41,6 +44,8 @@ pub enum PreviewOutcome {
     Has,
     /// It takes no configurations.
     NotConfigurable,
+    /// It is not approved, and counts as not configurable.
+    Unapproved,
     /// It is pinned to a revision of its own.
     Overridden,
     /// Another assignment wins.
@@ -111,7 +116,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     let mut found = Preview::default();
     let mut named: Vec<(PreviewOutcome, i64)> = Vec::new();
     let mut statement = transaction.prepare_cached(&format!(
-        "SELECT a.id, a.owner_epoch, a.disconnected_at, a.capabilities, c.revision_id
+        "SELECT a.id, a.owner_epoch, a.disconnected_at, a.capabilities, c.revision_id, {UNAPPROVED}
          FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.replaced_by IS NULL"
     ))?;
     let mut rows = statement.query([])?;
@@ -129,6 +134,8 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
             PreviewOutcome::Overridden
         } else if let Some((id, _)) = stronger.iter().find(|(_, selected)| selected.contains(id)) {
             PreviewOutcome::Outranked(*id)
+        } else if row.get(5)? {
+            PreviewOutcome::Unapproved
         } else if !query.slot.accepted_by(capabilities) || !has_build(id) {
             PreviewOutcome::NotConfigurable
         } else if has.is_some() && has == query.revision {
@@ -165,7 +172,7 @@ impl Preview {
             PreviewOutcome::Gets => &mut self.gets,
             PreviewOutcome::Offline => &mut self.offline,
             PreviewOutcome::Has => &mut self.has,
-            PreviewOutcome::NotConfigurable => &mut self.not_configurable,
+            PreviewOutcome::NotConfigurable | PreviewOutcome::Unapproved => &mut self.not_configurable,
             PreviewOutcome::Overridden => &mut self.overridden,
             PreviewOutcome::Outranked(_) => &mut self.outranked,
         };

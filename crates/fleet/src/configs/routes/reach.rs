@@ -123,6 +123,7 @@ fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent) -> Preview
             ("not configurable", Some("no build for its os.type and host.arch".to_owned()))
         }
         PreviewOutcome::NotConfigurable => ("not configurable", Some(slot.refusal().to_owned())),
+        PreviewOutcome::Unapproved => ("not configurable", Some("the agent is not approved".to_owned())),
         PreviewOutcome::Overridden => ("overridden", Some("pinned to a revision".to_owned())),
         PreviewOutcome::Outranked(id) => ("outranked", Some(format!("assignment {id} takes precedence"))),
     };
