@@ -1,5 +1,4 @@
-"""Domains on real hosts: certificates from machines import Host
-from pebble, updates under load, and the loss of hosts and of the server."""
+"""Domains on real hosts: certificates from pebble, updates under load, and the loss of hosts and of the server."""
 
 import contextlib
 import json
@@ -10,6 +9,7 @@ from collections.abc import Iterator
 import sockets
 import wire
 from cluster import Cluster
+from machines import Host
 from pebble import Pebble, Visitor, self_signed
 from plane import AGENT
 from world import World, check, equal, full_only, starts_first, wait_for
