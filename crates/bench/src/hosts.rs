@@ -55,7 +55,7 @@ mod most {
     pub(super) const CPU_MS: f64 = 2.0;
     /// Transactions in a minute, of all hosts together.
     pub(super) const COMMITS: f64 = 10.0;
-    /// Milliseconds of processor time to take in a host.
+    /// Milliseconds of CPU time per join.
     pub(super) const JOIN_MS: f64 = 10.0;
     /// Milliseconds of processor time for a deployment on one host, until it is over.
     pub(super) const DEPLOY_MS: f64 = 50.0;
@@ -143,8 +143,8 @@ impl Bench {
         let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64;
         let resident = self.process.resident()? as f64 - resident as f64;
         limits.hold("resident bytes per connected host, TLS", resident / hosts as f64, most::BYTES);
-        limits.tell("seconds until all have joined, are connected and know their state", took.as_secs_f64());
-        limits.hold("processor time to take in a host, ms", cpu, most::JOIN_MS);
+        limits.tell("seconds to join and sync all hosts", took.as_secs_f64());
+        limits.hold("CPU time to take in a host, ms", cpu, most::JOIN_MS);
         Ok(fleet)
     }
 
@@ -177,14 +177,9 @@ impl Bench {
         self.rest().await?;
         let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64;
         let commits = self.commits.count()?.wrapping_sub(commits);
-        limits.tell(
-            format!(
-                "seconds for {hosts} deployments, one after the other on each of {DEPLOYING} connections"
-            ),
-            took.as_secs_f64(),
-        );
-        limits.hold("processor time of a deployment, ms", cpu, most::DEPLOY_MS);
-        limits.tell("transactions of a deployment", f64::from(commits) / hosts as f64);
+        limits.tell(format!("seconds for {hosts} deployments, {DEPLOYING} concurrent"), took.as_secs_f64());
+        limits.hold("CPU time per deployment, ms", cpu, most::DEPLOY_MS);
+        limits.tell("transactions per deployment", f64::from(commits) / hosts as f64);
         Ok(())
     }
 
@@ -199,8 +194,8 @@ impl Bench {
         let took = begun.elapsed();
         self.rest().await?;
         let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64;
-        limits.hold("seconds until every host knows a new credential", took.as_secs_f64(), most::PUSH_S);
-        limits.tell("processor time of a push to one host, ms", cpu);
+        limits.hold("seconds to distribute a credential", took.as_secs_f64(), most::PUSH_S);
+        limits.tell("CPU time per push to one host, ms", cpu);
         Ok(())
     }
 

@@ -159,8 +159,8 @@ impl Placed {
     }
 }
 
-/// Chooses the host of a new replica of a release. Hosts that have something of the project come first, since projects do
-/// not reach across hosts without a mesh; then those with fewer replicas of the service, then with fewer in all. A service
+/// Chooses the host of a new replica of a release. Hosts that have something of the project come first, which keeps
+/// its traffic local; then those with fewer replicas of the service, then with fewer in all. A service
 /// that asks to be [spread] looks at that before anything else. `coming`: where others of it go that were decided just now.
 pub fn place(
     world: &ProjectWorld,

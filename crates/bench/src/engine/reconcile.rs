@@ -70,18 +70,14 @@ fn limits(passes: u64, cpu: [f64; 2], calls: &Calls, changed: &[PathBuf]) -> Lim
     let each = |total: f64| total / passes as f64;
     let mut limits = Limits::default();
     limits.tell("passes", passes as f64);
-    limits.hold(
-        "processor time of agent, netd and their children per pass, ms",
-        each(cpu[0] + cpu[1]),
-        CPU_MS,
-    );
-    limits.tell("of it netd, ms", each(cpu[1]));
+    limits.hold("CPU time of agent, netd and their children per pass, ms", each(cpu[0] + cpu[1]), CPU_MS);
+    limits.tell("netd alone, ms", each(cpu[1]));
     limits.hold("lists of containers per pass", each(count(&|call| call == LIST)), 1.0);
     // One more than the tenth, as a window may begin with it.
     let seldom = 2.0 * (passes as f64 / 10.0).ceil();
     limits.hold("lists of networks and volumes", count(&|call| SELDOM.contains(&call)), seldom);
     let others = |call: &str| call != LIST && !SELDOM.contains(&call) && call.starts_with("GET ");
-    limits.hold("other questions to the engine", count(&others), 0.0);
+    limits.hold("other engine requests", count(&others), 0.0);
     limits.hold("writes to the engine", count(&|call| !call.starts_with("GET ")), 0.0);
     limits.hold("files written", changed.len() as f64, 0.0);
     for (call, count) in calls.iter().filter(|(call, _)| others(call) || !call.starts_with("GET ")) {

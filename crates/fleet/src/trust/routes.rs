@@ -1,4 +1,4 @@
-//! /api/v1/trust.
+//! Routes for agent approvals, approval rules, certificates and the client CA.
 
 mod agents;
 mod policy;

@@ -1,4 +1,4 @@
-//! /api/v1/mesh.
+//! Routes for the health of the mesh and a host's endpoint and MTU overrides.
 
 use std::net::SocketAddr;
 

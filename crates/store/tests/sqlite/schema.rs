@@ -18,6 +18,7 @@ const RELEASED: &[(u32, &str)] = &[
     (6, include_str!("../fixtures/schema-6.sql")),
     (7, include_str!("../fixtures/schema-7.sql")),
     (8, include_str!("../fixtures/schema-8.sql")),
+    (13, include_str!("../fixtures/schema-13.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
