@@ -144,7 +144,7 @@ impl Bench {
         let resident = self.process.resident()? as f64 - resident as f64;
         limits.hold("resident bytes per connected host, TLS", resident / hosts as f64, most::BYTES);
         limits.tell("seconds to join and sync all hosts", took.as_secs_f64());
-        limits.hold("CPU time to take in a host, ms", cpu, most::JOIN_MS);
+        limits.hold("CPU time per join, ms", cpu, most::JOIN_MS);
         Ok(fleet)
     }
 
@@ -206,7 +206,7 @@ impl Bench {
         let minutes = idle.as_secs_f64() / 60.0;
         let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64 / minutes;
         let commits = f64::from(self.commits.count()?.wrapping_sub(commits)) / minutes;
-        limits.hold("processor time per idle host and minute, ms", cpu, most::CPU_MS);
+        limits.hold("CPU time per idle host and minute, ms", cpu, most::CPU_MS);
         limits.hold("transactions per minute, all idle hosts together", commits, most::COMMITS);
         Ok(())
     }
