@@ -9,6 +9,7 @@ const AgentToServer = schema.lookupType('AgentToServer');
 const ServerToAgent = schema.lookupType('ServerToAgent');
 const BITS = schema.lookupEnum('AgentCapabilities').values;
 const [APPLIED, APPLYING, FAILED] = [1, 2, 3];
+const [INSTALLED, INSTALL_FAILED] = [0, 3];
 const POLL_MS = 1000;
 const HEARTBEAT_MS = 20_000;
 
@@ -19,6 +20,8 @@ const COMPONENTS = { receivers: ['otlp', 'hostmetrics'], processors: ['batch', '
 
 export const uidOf = (n) => `0195f0a0-7d0c-7cc0-8000-${n.toString(16).padStart(12, '0')}`;
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([key, value]) => [key, map(value, key)]));
+const decode = (base64 = '') => Buffer.from(base64, 'base64').toString();
+const headersOf = ({ headers } = {}) => Object.fromEntries((headers?.headers ?? []).map(({ key, value }) => [key.toLowerCase(), value]));
 const keyValues = (object) => Object.entries(object).filter(([, value]) => value !== null).map(([key, value]) => ({ key, value: anyValue(value) }));
 
 function anyValue(value) {
@@ -54,6 +57,8 @@ function fullState(state) {
     health: ifReports('Health', health(state)),
     effectiveConfig: ifReports('EffectiveConfig', { configMap: { configMap: files } }),
     remoteConfigStatus: state.configStatus,
+    packageStatuses: state.packageStatuses,
+    connectionSettingsStatus: state.connectionStatus,
     availableComponents: ifReports('AvailableComponents', { hash: Buffer.from('sample'), components }),
     customCapabilities: state.customCapabilities && { capabilities: state.customCapabilities },
   };
@@ -72,7 +77,7 @@ export class Agent {
   /** `error` fails every offer, and `stalled` leaves it applying. */
   constructor(state) {
     const host = `host-${String(state.n).padStart(2, '0')}.eu.example.net`;
-    this.state = { version: '0.149.0', host, capabilities: SUPERVISOR, healthy: true, files: {}, localConfig: '', startedAt: Date.now() - 86_400_000, sequence: 0, ...state };
+    this.state = { version: '0.149.0', host, capabilities: SUPERVISOR, healthy: true, files: {}, downloads: {}, localConfig: '', startedAt: Date.now() - 86_400_000, sequence: 0, ...state };
   }
 
   /** Resolves when the server has replied. */
@@ -115,11 +120,12 @@ export class Agent {
   }
 
   #dial() {
-    const socket = new WebSocket(this.#server.opamp, { headers: { authorization: `Bearer ${this.state.token}` }, ca: this.#server.ca, perMessageDeflate: false });
+    const { token, cert, key } = this.state;
+    const socket = new WebSocket(this.#server.opamp, { headers: { authorization: `Bearer ${token}` }, ca: this.#server.ca, cert, key, perMessageDeflate: false });
     this.#socket = socket;
     socket.on('open', () => this.update());
-    socket.on('message', (frame) => this.#receive(frame.subarray(1)));
-    socket.on('error', (error) => (this.lastError = error));
+    socket.on('message', (frame) => socket === this.#socket && this.#receive(frame.subarray(1)));
+    socket.on('error', (error) => socket === this.#socket && console.error(`agent ${this.state.n}: ${error.message}`));
   }
 
   async #post(body) {
@@ -132,12 +138,47 @@ export class Agent {
     this.#replied = true;
     if (message.remoteConfig) this.#applyConfig(message.remoteConfig);
     if (message.remoteConfig || message.flags) this.update();
+    if (message.command) this.update({ startedAt: Date.now() });
+    if (message.customMessage) this.send({ customMessage: message.customMessage });
+    if (message.packagesAvailable) void this.#install(message.packagesAvailable);
+    if (message.connectionSettings) this.#applyConnectionSettings(message.connectionSettings);
+  }
+
+  async #install({ packages = {}, allPackagesHash }) {
+    this.beforeOffer();
+    const statuses = {};
+    for (const [name, { version, hash, file }] of Object.entries(packages)) {
+      const offered = { ...this.state.packageStatuses?.packages[name], name, serverOfferedVersion: version, serverOfferedHash: hash };
+      try {
+        if (this.state.error) throw new Error(this.state.error);
+        const response = await fetch(file.downloadUrl, { headers: headersOf(file) });
+        if (!response.ok) throw new Error(`download failed: HTTP ${response.status}`);
+        this.state.downloads[name] = await response.text();
+        statuses[name] = { ...offered, status: INSTALLED, errorMessage: '', agentHasVersion: version, agentHasHash: hash };
+      } catch (error) {
+        statuses[name] = { ...offered, status: INSTALL_FAILED, errorMessage: error.message };
+      }
+    }
+    this.update({ packageStatuses: { packages: statuses, serverProvidedAllPackagesHash: allPackagesHash } });
+  }
+
+  /** Reconnects with any new credential. Offered endpoints are recorded but never contacted. */
+  #applyConnectionSettings(offer) {
+    const { state } = this;
+    const token = headersOf(offer.opamp).authorization?.replace('Bearer ', '') ?? state.token;
+    const cert = decode(offer.opamp?.certificate?.cert) || state.cert;
+    const key = decode(offer.opamp?.certificate?.privateKey) || state.key;
+    const changed = token !== state.token || cert !== state.cert;
+    Object.assign(state, { token, cert, key, connectionSettings: offer, connectionStatus: { lastConnectionSettingsHash: offer.hash, status: APPLIED } });
+    if (!changed || state.http) return this.update();
+    const socket = this.#socket;
+    socket.once('close', () => socket === this.#socket && this.#dial()).close();
   }
 
   #applyConfig({ config, configHash }) {
     this.#offer = { config, configHash };
     this.beforeOffer();
-    const files = mapValues(config?.configMap ?? {}, ({ body = '' }) => Buffer.from(body, 'base64').toString());
+    const files = mapValues(config?.configMap ?? {}, ({ body }) => decode(body));
     const { error, stalled } = this.state;
     const status = error ? FAILED : stalled ? APPLYING : APPLIED;
     this.state.configStatus = { lastRemoteConfigHash: configHash, status, errorMessage: error };

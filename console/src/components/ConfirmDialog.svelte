@@ -21,7 +21,7 @@
     why?: string | null;
     /** The command that does the same. */
     command?: string | null;
-    act: (reason: string) => Promise<void>;
+    act: (reason: string) => Promise<unknown>;
     onclose: () => void;
     children: Snippet;
   }

@@ -101,7 +101,7 @@ export function setCommand(id: string, { selector, priority, percent }: { select
 }
 
 /** Everybody is asked for by name, not by leaving something out. */
-const selectorFlag = (selector: string): string => (selector.trim() === '' ? '--all' : `--selector ${shellQuote(selector.trim())}`);
+export const selectorFlag = (selector: string): string => (selector.trim() === '' ? '--all' : `--selector ${shellQuote(selector.trim())}`);
 
 /** The command that makes the same assignment, or previews it. */
 export function planCommand(verb: 'create' | 'preview', plan: Plan): string {

@@ -11,10 +11,10 @@ export class Watched<T> {
   readonly #paced: Paced;
   readonly #live: Live;
 
-  constructor(read: () => Promise<T>, { gapMs = 500, from = live }: { gapMs?: number; from?: Live } = {}) {
+  constructor(read: () => Promise<T>, { gapMs = 500, repeatMs = 30_000, from = live }: { gapMs?: number; repeatMs?: number; from?: Live } = {}) {
     this.#read = read;
     this.#live = from;
-    this.#paced = new Paced(gapMs, () => this.now(), 30_000);
+    this.#paced = new Paced(gapMs, () => this.now(), repeatMs);
   }
 
   /** Reads at once, then on hints about the topics; a topic with an id only on hints about that one. */
