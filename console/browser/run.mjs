@@ -17,6 +17,7 @@ import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
 import { navigationCases } from './cases-navigation.mjs';
+import { offerCases } from './cases-offers.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
 import { serviceCases } from './cases-services.mjs';
@@ -27,6 +28,7 @@ import { startMachine } from './machine.mjs';
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
   lookCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
+  offerCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

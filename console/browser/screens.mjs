@@ -1,8 +1,8 @@
 // Every screen of the console, each brought into a state worth looking at: what is photographed by pictures.mjs and
 // scanned by the tests. A new page gets a row here, and with it pictures in all sizes and a look by axe.
-import { addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
+import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
-import { open, rowOf, uidOf, write } from './steps.mjs';
+import { open, press, rowOf, uidOf, write } from './steps.mjs';
 
 /** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
 export async function arrange(sandbox, count) {
@@ -11,6 +11,7 @@ export async function arrange(sandbox, count) {
   onNthOffer(workers, count / 2, { error: 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use' });
   const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 }, 'operator');
   await sandbox.waitFor(`/assignments/${id}`, ({ state }) => state === 'paused');
+  await addOffers(sandbox);
   return { sandbox, paused: id };
 }
 
@@ -153,6 +154,11 @@ export const SCREENS = [
     await page.getByText('HTTP/1.1" 502').first().waitFor();
     await page.getByLabel('Timestamps').check();
   }],
+  ['packages', async (page) => (await open(page, '/packages'), await page.getByText('linux/arm64').waitFor())],
+  ['package', async (page) => (await open(page, '/packages/otelcol'), await page.getByText('1 of 1 agent applied').waitFor())],
+  ['connections', async (page) => (await open(page, '/connections'), await page.getByText('/v1/logs').waitFor())],
+  ['connection', async (page) => (await open(page, '/connections/monitoring'), await page.getByText('1 of 1 agent applied').waitFor())],
+  ['connection-edit', async (page) => (await open(page, '/connections/monitoring'), await press(page, 'Edit'), await page.getByText('TLS, client certificate and proxy').first().click())],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

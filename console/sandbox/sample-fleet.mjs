@@ -132,6 +132,16 @@ function fleetSettled(sandbox) {
     agents.total === 10 && agents.connected === 9 && agents.unhealthy === 1 && config.in_sync === 2 && config.failed === 1 && config.drifted === 1);
 }
 
+/** Adds a package and an own telemetry destination, both assigned to edge-full. */
+export async function addOffers(sandbox) {
+  for (const version of ['0.147.0', '0.149.0']) {
+    for (const platform of ['linux/amd64', 'linux/arm64']) await sandbox.api('PUT', `/packages/otelcol/versions/${version}?platform=${platform}`, Buffer.alloc(65_536, version + platform));
+  }
+  const destination = (signal) => ({ endpoint: `https://otlp.example.net/v1/${signal}`, headers: { 'X-Tenant': 'edge' } });
+  await sandbox.api('PUT', '/connections/monitoring', { own_metrics: destination('metrics'), own_logs: destination('logs') });
+  for (const config of ['package/otelcol', 'connection/monitoring']) await sandbox.api('POST', '/assignments', { config, revision: 1, selector: 'env=lab', batch_percent: 100 });
+}
+
 /** Adds agents labelled tier=worker, numbered from 12. */
 export async function addWorkers(sandbox, count, options = () => ({})) {
   const numbers = Array.from({ length: count }, (_, index) => 12 + index);

@@ -42,6 +42,10 @@
     deployments: () => import('./pages/Deployments.svelte'),
     deployment: () => import('./pages/Deployment.svelte'),
     logs: () => import('./pages/Logs.svelte'),
+    packages: () => import('./pages/Packages.svelte'),
+    package: () => import('./pages/Package.svelte'),
+    connections: () => import('./pages/Connections.svelte'),
+    connection: () => import('./pages/Connection.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };
 

@@ -6,6 +6,7 @@
   import { can } from '../lib/states';
   import { count, visible } from '../lib/text';
   import Abilities from './Abilities.svelte';
+  import AgentAssignments from './AgentAssignments.svelte';
   import AgentConfig from './AgentConfig.svelte';
   import AgentLabels from './AgentLabels.svelte';
   import Age from './Age.svelte';
@@ -74,6 +75,8 @@
     </Section>
 
     <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
+
+    <AgentAssignments uid={agent.instance_uid} />
 
     <Section title="Timeline"><Timeline uid={agent.instance_uid} /></Section>
 

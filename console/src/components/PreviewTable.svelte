@@ -8,7 +8,7 @@
 
   const { preview }: { preview: Preview } = $props();
   const COLUMNS = [
-    { id: 'name', head: 'Agent', least: 120 }, { id: 'host', head: 'Host', least: 190, fold: 2, label: '' }, { id: 'outcome', head: 'Outcome', least: 150 }, { id: 'now', head: 'Current config', least: 120, fold: 1 },
+    { id: 'name', head: 'Agent', least: 120 }, { id: 'host', head: 'Host', least: 190, fold: 2, label: '' }, { id: 'outcome', head: 'Outcome', least: 150 }, { id: 'now', head: 'Currently assigned', least: 120, fold: 1 },
   ];
   const counts = $derived(
     [

@@ -1,8 +1,8 @@
 <!-- What can be done with an assignment now: each with its consequence in words and a question before it happens. -->
 <script lang="ts">
   import type { Assignment } from '../lib/api';
+  import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { assignments, rollCommand, setCommand } from '../lib/assignments';
-  import type { RevisionSummary } from '../lib/configs';
   import { batchWords, formerOf, selectorWords } from '../lib/rollout-words';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
@@ -15,7 +15,7 @@
   interface Props {
     assignment: Assignment;
     etag: string | null;
-    revisions: RevisionSummary[];
+    revisions: RevisionChoice[];
     /** A revision to ask about at once, as a link to this page may say. */
     roll?: number | null;
     /** Something was done: the page is to be read anew. */
@@ -35,6 +35,15 @@
   const others = $derived(revisions.filter((one) => one.number !== assignment.revision));
   const former = $derived(formerOf(assignment, revisions));
   const id = $derived(shellQuote(assignment.id));
+  const named = (number: number): string => revisionName(revisions, number);
+  /** What deleting with `clear` does. Other connection settings cannot be withdrawn. */
+  const CLEARS: Record<string, string> = {
+    config: 'agents are offered an empty configuration. The effect depends on the agent; a Collector may stop.',
+    package: 'agents uninstall the package.',
+    telemetry: 'agents stop sending their own telemetry.',
+  };
+  const clears = $derived(CLEARS[assignment.kind ?? 'config']);
+  const noun = $derived(kindOf(assignment.config).toLowerCase());
   const messageOf = (number: number): string => oneLine(revisions.find((one) => one.number === number)?.message ?? '', 60);
 
   function ask(question: Question, revision: number | null = null): void {
@@ -80,7 +89,7 @@
     {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
-      {#if former !== null}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to revision {former.revision}</button>{/if}
+      {#if former !== null}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to {named(former.revision)}</button>{/if}
       {#if !moving || assignment.state === 'paused'}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/if}
       <!-- Neither stands alone in a line. -->
       <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Edit</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
@@ -94,26 +103,26 @@
 
 {#if asking === 'pause'}
   <ConfirmDialog title="Pause this rollout?" action="Pause for {count(p.waiting, 'agent')}" command="muster assignments pause {id}" reason act={stop('pause')} onclose={close}>
-    <p>The rollout is held for {count(p.waiting, 'agent')}. The {number(p.released)} already released keep revision {assignment.revision}. You can resume later.</p>
+    <p>The rollout is held for {count(p.waiting, 'agent')}. The {number(p.released)} already released keep {named(assignment.revision)}. You can resume later.</p>
   </ConfirmDialog>
 {:else if asking === 'resume'}
   <ConfirmDialog title="Resume this rollout?" action="Resume for {count(p.waiting, 'agent')}" command="muster assignments resume {id}" act={resume} onclose={close}>
     {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>Paused automatically: {oneLine(assignment.pause.text)}. After resuming, only new failures pause it again.</p>{/if}
-    <p>The remaining {count(p.waiting, 'agent')} will receive revision {assignment.revision}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
+    <p>The remaining {count(p.waiting, 'agent')} will receive {named(assignment.revision)}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
   </ConfirmDialog>
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>
-    <p>No more agents will receive revision {assignment.revision}. The {number(p.released)} that received it keep it; roll back to revert them.</p>
+    <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it; roll back to revert them.</p>
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
-  <ConfirmDialog title={asking === 'back' ? `Roll back to revision ${to}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent)} act={rollOut} onclose={close}>
+  <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent)} act={rollOut} onclose={close}>
     <label>Revision
       <select class="field" bind:value={to}>
         {#each others as one (one.number)}<option value={one.number}>{one.number}: {messageOf(one.number)}</option>{/each}
       </select>
     </label>
     {@render batches()}
-    <p>{count(p.eligible, 'agent')} will receive revision {to}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
+    <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}
@@ -121,13 +130,13 @@
     <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
-    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `revision ${assignment.settled_revision}`}. Agents that no longer match keep their configuration unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
+    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match keep their {noun} unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
-  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear configuration on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
+  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
-    <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current configuration on {count(p.eligible, 'agent')}, unmanaged.</span></label>
-    <label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: agents are offered an empty configuration. The effect depends on the agent; a Collector may stop.</span></label>
+    <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>
+    {#if clears}<label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}
   </ConfirmDialog>
 {/if}
 

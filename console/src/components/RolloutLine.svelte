@@ -1,7 +1,7 @@
 <!-- One rollout in a list: what goes where, how far it is, and why it stands still. -->
 <script lang="ts">
   import type { Assignment } from '../lib/api';
-  import { assignmentMark, pausedAt, progressWords, selectorWords } from '../lib/rollout-words';
+  import { assignmentMark, pausedAt, progressWords, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { assignmentHref } from '../lib/router.svelte';
   import { oneLine } from '../lib/text';
   import StageBar from './StageBar.svelte';
@@ -13,7 +13,7 @@
 <div class="rollout">
   <div class="line">
     <StatusMark kind="assignment" word={assignment.state} as={assignmentMark(assignment)} />
-    <a href={assignmentHref(assignment.id)}>{assignment.config} revision {assignment.revision}</a>
+    <a href={assignmentHref(assignment.id)}>{assignment.config} {revisionLabel(assignment)}</a>
     <span class="muted to">to <bdi>{oneLine(selectorWords(assignment.selector), 80)}</bdi></span>
   </div>
   <StageBar {assignment} small />

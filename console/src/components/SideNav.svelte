@@ -21,6 +21,8 @@
       { href: '/agents', label: 'Agents', pages: ['agents', 'agent'] },
       { href: '/configs', label: 'Configurations', pages: ['configs', 'config', 'edit', 'revision', 'new-config'] },
       { href: '/assignments', label: 'Assignments', pages: ['assignments', 'assignment', 'new-assignment'] },
+      { href: '/packages', label: 'Packages', pages: ['packages', 'package'] },
+      { href: '/connections', label: 'Connection settings', pages: ['connections', 'connection'] },
       { href: '/connect', label: 'Connect', pages: ['connect'] },
     ],
     Hosts: [

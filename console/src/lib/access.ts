@@ -38,6 +38,17 @@ export interface EnrolToken {
   agents: number;
 }
 
+export interface TokenRotation {
+  old_token: string;
+  new_token: string;
+  label: string;
+  state: 'rotating' | 'done' | 'cancelled';
+  moved: number;
+  remaining: number;
+  remaining_offline: number;
+  remaining_incapable: number;
+}
+
 export const ROLES: Role[] = ['viewer', 'operator', 'admin'];
 /** What each role may do, for the forms that give one. */
 export const ROLE_WORDS: Record<Role, string> = {
@@ -60,5 +71,7 @@ export const access = {
   revoke: (id: string): Promise<Tagged<void>> => api.write('DELETE', `/api-tokens/${encodeURIComponent(id)}`),
   enrolTokens: (): Promise<{ items: EnrolToken[] }> => api.get('/tokens'),
   revokeEnrolToken: (id: string): Promise<Tagged<void>> => api.write('DELETE', `/tokens/${encodeURIComponent(id)}`),
+  rotateEnrolToken: (id: string): Promise<Tagged<{ token: string }>> => api.write('POST', `/tokens/${encodeURIComponent(id)}/rotate`),
+  rotations: (): Promise<{ items: TokenRotation[] }> => api.get('/token-rotations'),
   changePassword: (current: string, fresh: string): Promise<Tagged<void>> => api.write('POST', '/session/password', { current, new: fresh }),
 };

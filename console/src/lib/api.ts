@@ -91,6 +91,9 @@ export interface AgentDetail extends AgentSummary {
 export interface Assignment {
   id: string;
   config: string;
+  kind?: 'config' | 'package' | 'opamp' | 'telemetry' | 'other';
+  /** The package version that `revision` stands for. */
+  version?: string | null;
   selector: string;
   priority: number;
   state: 'rolling' | 'paused' | 'done' | 'aborted' | 'clearing';
@@ -277,6 +280,23 @@ export class Api {
       if (!(error instanceof ApiError) || error.status !== 0) throw error;
       return this.#exchange(method, path, body, headers, true);
     }
+  }
+
+  /** PUTs a file. Uses XMLHttpRequest because fetch cannot report upload progress. */
+  async upload(path: string, file: Blob, { signal, onprogress }: { signal: AbortSignal; onprogress: (share: number) => void }): Promise<void> {
+    signal.throwIfAborted();
+    const request = new XMLHttpRequest();
+    request.open('PUT', this.base + path);
+    request.setRequestHeader('content-type', 'application/octet-stream');
+    request.setRequestHeader('x-csrf-token', this.#csrf);
+    request.upload.onprogress = ({ loaded, total }) => onprogress(loaded / (total || 1));
+    signal.addEventListener('abort', () => request.abort());
+    await new Promise((resolve) => {
+      request.onloadend = resolve;
+      request.send(file);
+    });
+    if (request.status === 0) throw new ApiError(0, 'no answer', 'the upload was interrupted; check the connection and try again');
+    await this.#checked(new Response(request.responseText || null, { status: request.status }), true);
   }
 
   async #call<T>(method: string, path: string, body?: unknown, needsSession = true): Promise<T> {

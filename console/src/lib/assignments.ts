@@ -50,6 +50,16 @@ export interface AssignedAgent {
   released: boolean;
 }
 
+/** A package or connection assignment as it applies to one agent. */
+export interface AgentAssignment {
+  assignment: string;
+  config: string;
+  revision: number | null;
+  version: string | null;
+  state: string;
+  reason: string | null;
+}
+
 /** What agents that would be given the plan's revision are given now, the most frequent first, with the assignments that
  * give it. */
 export interface Taken {
@@ -81,6 +91,7 @@ export const assignments = {
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
   agents: (id: string, state: string): Promise<Page<AssignedAgent>> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
+  ofAgent: (uid: string): Promise<{ items: AgentAssignment[] }> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
   change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
   roll: (id: string, revision: number, batchPercent: number): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent }),

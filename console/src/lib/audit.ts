@@ -1,6 +1,6 @@
 // The audit trail as the API has it, and its entries in words.
 import { api, type Page } from './api';
-import { hostHref } from './router.svelte';
+import { configHref, hostHref } from './router.svelte';
 import { absolute } from './time';
 
 export interface AuditItem {
@@ -25,7 +25,8 @@ export function objectHref(object: string): string | null {
   const [kind, ...rest] = object.split('/');
   const id = rest.join('/');
   if (!id) return kind === 'agents' ? '/agents' : null;
-  if (kind === 'config') return `/configs/${encodeURIComponent(id)}`;
+  if (kind === 'config') return configHref(id);
+  if (kind === 'package' || kind === 'connection') return configHref(`${kind}/${rest[0]}`);
   if (kind === 'assignment') return `/assignments/${encodeURIComponent(id)}`;
   if (kind === 'host') return hostHref({ name: id });
   if (kind === 'agent') return `/agents/${encodeURIComponent(id)}`;

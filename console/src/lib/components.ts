@@ -49,7 +49,7 @@ export function packagesOf(statuses: unknown): Package[] | null {
   const rows = Object.entries(of).map(([name, value]) => {
     if (!isObject(value) || !('status' in value || 'agent_has_version' in value)) return null;
     const said = (field: string): string => (typeof value[field] === 'string' ? (value[field] as string) : '');
-    const percent = typeof value.download_percent === 'number' && value.status === 'installing' ? `, ${Math.round(value.download_percent)} %` : '';
+    const percent = typeof value.download_percent === 'number' && (value.status === 'downloading' || value.status === 'installing') ? `, ${Math.round(value.download_percent)} %` : '';
     return { name, has: said('agent_has_version'), offered: said('server_offered_version'), status: `${said('status').replaceAll('_', ' ')}${percent}`, error: said('error') };
   });
   return rows.length > 0 && rows.every((row) => row !== null) ? rows : null;

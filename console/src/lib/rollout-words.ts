@@ -85,9 +85,14 @@ export function batchPlace(one: Assignment): string | null {
   return released === 0 ? `batch 0 of ${number(all)}` : `batch ${number(Math.ceil(released / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent)))} of ${number(all)}`;
 }
 
+/** "revision 3", or "version 1.2.0" for a package. */
+export function revisionLabel({ revision, version }: Pick<Assignment, 'revision' | 'version'>): string {
+  return version ? `version ${version}` : `revision ${revision}`;
+}
+
 /** The sentence that opens an assignment's page. */
 export function assignmentSentence(one: Assignment): string {
-  const what = `${one.config} revision ${one.revision}`;
+  const what = `${one.config} ${revisionLabel(one)}`;
   const words = {
     rolling: `${what} is being rolled out`,
     paused: `The rollout of ${what} is paused`,

@@ -3,8 +3,10 @@
 export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
+  | { page: 'packages' | 'connections' }
   | { page: 'agent'; uid: string }
-  | { page: 'config' | 'edit'; name: string }
+  | { page: 'config' | 'edit' | 'package'; name: string }
+  | { page: 'connection'; name: string; number?: number }
   | { page: 'revision'; name: string; number: number }
   | { page: 'assignment' | 'deployment'; id: string }
   | { page: 'host'; host: string }
@@ -48,6 +50,8 @@ const PLAIN: Record<string, Route> = {
   deployments: { page: 'deployments' },
   activity: { page: 'activity' },
   settings: { page: 'settings' },
+  packages: { page: 'packages' },
+  connections: { page: 'connections' },
   connect: { page: 'connect' },
 };
 
@@ -58,10 +62,13 @@ export function routeOf(path: string): Route {
   if (first === null || rest.length > 0 || parts.includes(null)) return { page: 'missing' };
   if (!second) return PLAIN[first] ?? { page: 'missing' };
   if (first === 'configs' && third === 'revisions' && /^\d{1,9}$/.test(fourth ?? '')) return { page: 'revision', name: second, number: Number(fourth) };
+  if (first === 'connections' && third === 'revisions' && /^\d{1,9}$/.test(fourth ?? '')) return { page: 'connection', name: second, number: Number(fourth) };
   if (first === 'configs' && third === 'edit' && fourth === undefined) return { page: 'edit', name: second };
   if (first === 'services' && third && fourth === undefined) return { page: 'service', project: second, service: third };
   if (third !== undefined) return { page: 'missing' };
   if (first === 'hosts') return second === 'add' ? { page: 'add-host' } : { page: 'host', host: second };
+  if (first === 'packages') return { page: 'package', name: second };
+  if (first === 'connections') return { page: 'connection', name: second };
   if (first === 'projects') return { page: 'project', project: second };
   if (first === 'deployments') return { page: 'deployment', id: second };
   if (first === 'agents') return { page: 'agent', uid: second };
@@ -73,6 +80,7 @@ export function routeOf(path: string): Route {
 export function parentOf(route: Route): string | null {
   if (route.page === 'agent') return '/agents';
   if (route.page === 'config') return '/configs';
+  if (route.page === 'package' || route.page === 'connection') return `/${route.page}s`;
   if (route.page === 'host') return '/hosts';
   if (['project', 'service', 'logs', 'deployments'].includes(route.page)) return '/services';
   if (route.page === 'deployment') return '/deployments';
@@ -80,9 +88,11 @@ export function parentOf(route: Route): string | null {
   return route.page === 'assignment' ? '/assignments' : null;
 }
 
+/** Also takes the qualified names "package/NAME" and "connection/NAME". */
 export function configHref(name: string, revision?: number | null): string {
-  const base = `/configs/${encodeURIComponent(name)}`;
-  return revision ? `${base}/revisions/${revision}` : base;
+  const [, kind = 'config', rest = name] = /^(package|connection)\/(.*)$/.exec(name) ?? [];
+  const base = `/${kind}s/${encodeURIComponent(rest)}`;
+  return revision && kind !== 'package' ? `${base}/revisions/${revision}` : base;
 }
 
 export function assignmentHref(id: string): string {

@@ -14,10 +14,10 @@
   import StatusMark from '../components/StatusMark.svelte';
   import Age from '../components/Age.svelte';
   import { api } from '../lib/api';
+  import { kindOf, revisionName, revisionsOf } from '../lib/assignable';
   import { assignments, rollCommand } from '../lib/assignments';
   import { audit } from '../lib/audit';
-  import { configs } from '../lib/configs';
-  import { assignmentMark, assignmentSentence, formerOf, pausedAt, pauseTitle, selectorWords } from '../lib/rollout-words';
+  import { assignmentMark, assignmentSentence, formerOf, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { agentHref, assignmentHref, configHref, router } from '../lib/router.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { count, number, oneLine, visible } from '../lib/text';
@@ -31,8 +31,7 @@
     const [one, agents, failed, trail] = await Promise.all([
       assignments.get(id), assignments.agents(id, state), assignments.agents(id, 'failed'), audit.list({ object: `assignment/${id}`, limit: '20' }).catch(() => null),
     ]);
-    const history = await configs.history(one.value.config);
-    return { ...one, agents, failed, trail, revisions: history.items };
+    return { ...one, agents, failed, trail, revisions: await revisionsOf(one.value.config) };
   }
   const watched = new Watched(read);
   $effect(() => watched.follow(['assignments', id], 'agents'));
@@ -46,16 +45,16 @@
   const readAt = $derived(one ? Date.now() + api.skew : 0);
   const former = $derived(one && seen ? formerOf(one, seen.revisions) : null);
   const facts = $derived<Fact[]>(one ? [
-    { name: 'Configuration', value: what },
+    { name: kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
     { name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
-    { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `revision ${former.revision}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
+    { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `${revisionName(seen?.revisions ?? [], former.revision)}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
     { name: 'Created', value: made },
     { name: 'Updated', value: changed },
   ] : []);
   const left = $derived(one ? [
-    [one.progress.incapable, 'cannot be configured'] as const,
+    [one.progress.incapable, 'cannot accept it'] as const,
     [one.progress.outranked, 'are pinned or have a higher-priority assignment'] as const,
   ].filter(([amount]) => amount > 0) : []);
 
@@ -64,11 +63,11 @@
   }
 </script>
 
-{#snippet what()}{#if one}<a href={configHref(one.config)}>{one.config}</a> <a href={configHref(one.config, one.revision)}>revision {one.revision}</a>{/if}{/snippet}
+{#snippet what()}{#if one}<a href={configHref(one.config)}>{one.config}</a> <a href={configHref(one.config, one.revision)}>{revisionLabel(one)}</a>{/if}{/snippet}
 {#snippet made()}{#if one}<Age time={one.created_at} /> by {oneLine(one.created_by)}{/if}{/snippet}
 {#snippet changed()}{#if one}<Age time={one.updated_at} />{/if}{/snippet}
 
-<svelte:head><title>{one ? `${one.config} revision ${one.revision}` : 'Assignment'} · Muster</title></svelte:head>
+<svelte:head><title>{one ? `${one.config} ${revisionLabel(one)}` : 'Assignment'} · Muster</title></svelte:head>
 
 <div class="page">
   {#if watched.error?.status === 404}

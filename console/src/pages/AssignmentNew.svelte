@@ -9,8 +9,8 @@
   import Section from '../components/Section.svelte';
   import SelectorInput from '../components/SelectorInput.svelte';
   import { api, asApiError, type ApiError, type Assignment } from '../lib/api';
+  import { kindOf, namesLike, revisionName, revisionsOf, type RevisionChoice } from '../lib/assignable';
   import { assignments, planCommand, takenOver, type Plan, type Preview } from '../lib/assignments';
-  import { configs, type ConfigSummary, type RevisionSummary } from '../lib/configs';
   import { live } from '../lib/live.svelte';
   import { batchWords, selectorWords } from '../lib/rollout-words';
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
@@ -24,8 +24,8 @@
     batch_percent: Number(asked.get('batch')) || 10,
   });
   let known = $state.raw<Assignment[]>([]);
-  let names = $state.raw<ConfigSummary[]>([]);
-  let revisions = $state.raw<RevisionSummary[]>([]);
+  let names = $state.raw<string[]>([]);
+  let revisions = $state.raw<RevisionChoice[]>([]);
   let preview = $state.raw<Preview | null>(null);
   /** The plan that the preview is of. */
   let previewed = $state('');
@@ -35,6 +35,7 @@
   let turn = 0;
   let timer: ReturnType<typeof setTimeout> | undefined;
   const wanted = $derived(JSON.stringify([plan.config, plan.revision, plan.selector, plan.priority]));
+  const kind = $derived(kindOf(plan.config));
   const fresh = $derived(preview !== null && previewed === wanted);
   const selectorFault = $derived(fault?.field === 'selector' ? fault : null);
 
@@ -42,8 +43,8 @@
     // Which assignment gives what is a help; without it the rest is as true.
     void assignments.list({}).then(({ items }) => (known = items), () => {});
     try {
-      names = (await configs.list('', '')).items;
-      if (plan.config === '' && names.length === 1) plan.config = names[0]?.name ?? '';
+      names = await namesLike(plan.config);
+      if (plan.config === '' && names.length === 1) plan.config = names[0] ?? '';
     } catch (cause) {
       error = asApiError(cause);
     }
@@ -53,7 +54,7 @@
   $effect(() => {
     const name = plan.config;
     revisions = [];
-    if (name) void configs.history(name).then(({ items }) => (revisions = items), () => {});
+    if (name) void revisionsOf(name).then((items) => (revisions = items), () => {});
   });
   $effect(() => {
     const question = wanted;
@@ -107,7 +108,7 @@
     if (!preview || !fresh) return `${plan.config} for ${oneLine(selectorWords(plan.selector), 80)}`;
     if (preview.matched === 0) return 'No agents match. Agents that match later will receive it.';
     if (preview.changes === 0) return `None of the ${matching(preview.matched)} would change.`;
-    return `${number(preview.changes)} of ${matching(preview.matched)} would get ${plan.config} revision ${plan.revision ?? revisions[0]?.number ?? 'latest'}, ${batchWords(preview.changes, plan.batch_percent)}.`;
+    return `${number(preview.changes)} of ${matching(preview.matched)} would get ${plan.config} ${revisions[0] ? revisionName(revisions, plan.revision ?? revisions[0].number) : ''}, ${batchWords(preview.changes, plan.batch_percent)}.`;
   });
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
@@ -120,7 +121,7 @@
   });
 </script>
 
-<svelte:head><title>Assign a configuration · Muster</title></svelte:head>
+<svelte:head><title>New assignment · Muster</title></svelte:head>
 
 <div class="page">
   <header>
@@ -129,16 +130,16 @@
   </header>
   <div class="compose">
     <form onsubmit={assign}>
-      <label>Configuration
+      <label>{kind}
         <select class="field" value={plan.config} onchange={(event) => ((plan.config = event.currentTarget.value), (plan.revision = null))}>
-          {#if !names.some((one) => one.name === plan.config)}<option value={plan.config}>{plan.config || 'choose'}</option>{/if}
-          {#each names as one (one.name)}<option value={one.name}>{one.name}</option>{/each}
+          {#if !names.includes(plan.config)}<option value={plan.config}>{plan.config || 'choose'}</option>{/if}
+          {#each names as name (name)}<option value={name}>{name}</option>{/each}
         </select>
       </label>
-      <label>Revision
+      <label>{kind === 'Package' ? 'Version' : 'Revision'}
         <select class="field" value={String(plan.revision ?? '')} onchange={(event) => (plan.revision = Number(event.currentTarget.value) || null)}>
-          <option value="">latest{revisions[0] ? ` (${revisions[0].number})` : ''}</option>
-          {#each revisions as one (one.number)}<option value={String(one.number)}>{one.number}: {oneLine(one.message, 40)}</option>{/each}
+          <option value="">latest{revisions[0] ? ` (${revisions[0].version ?? revisions[0].number})` : ''}</option>
+          {#each revisions as one (one.number)}<option value={String(one.number)}>{one.version ?? `${one.number}: ${oneLine(one.message, 40)}`}</option>{/each}
         </select>
       </label>
       <SelectorInput label="Agent selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
@@ -165,8 +166,8 @@
             <ul class="effects">
               {#each taken as one (`${one.config} ${one.revision}`)}
                 <li>Replaces <a href={configHref(one.config, one.revision)}>{one.config} revision {one.revision}</a> on {count(one.agents, 'agent')}{#each one.assignments as id, at (id)}{at === 0 ? ', from ' : ' or '}<a href={assignmentHref(id)}>assignment {id}</a>{/each}.</li>
-              {:else}<li>No assigned configuration is replaced.</li>{/each}
-              <li>Applying a configuration can restart the agent: the supervisor restarts its Collector, which may lose data buffered in memory.</li>
+              {:else}<li>No assigned {kind.toLowerCase()} is replaced.</li>{/each}
+              <li>Applying it can restart the agent: the supervisor restarts its Collector, which may lose data buffered in memory.</li>
             </ul>
           {/if}
           <PreviewTable {preview} />{:else}<p class="muted">{plan.config ? 'Loading' : 'Choose a configuration to see a preview.'}</p>{/if}

@@ -10,7 +10,7 @@
   import Table from '../components/Table.svelte';
   import { api, type Assignment } from '../lib/api';
   import { assignments } from '../lib/assignments';
-  import { assignmentMark, assignmentsSentence, progressWords, selectorWords } from '../lib/rollout-words';
+  import { assignmentMark, assignmentsSentence, progressWords, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
@@ -46,7 +46,7 @@
   {:else if id === 'state'}<StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} />
   {:else if id === 'name'}
     <a href={assignmentHref(one.id)} data-row><bdi>{oneLine(selectorWords(one.selector), 100)}</bdi></a>
-    <span class="small what"><a href={configHref(one.config)}>{one.config}</a> revision {one.revision}</span>
+    <span class="small what"><a href={configHref(one.config)}>{one.config}</a> {revisionLabel(one)}</span>
   {:else if id === 'priority'}{one.priority}
   {:else if id === 'progress'}<StageBar assignment={one} small /><span class="small muted">{progressWords(one)}</span>
   {:else}<Age time={one.updated_at} />{/if}
@@ -57,7 +57,7 @@
 <div class="page">
   <header>
     <PageTitle title="Assignments" summary={sentence} />
-    <p class="muted">An assignment applies a configuration to all current and future agents that match its selector. If several match, the highest priority wins.</p>
+    <p class="muted">An assignment applies a configuration, package or connection settings to all current and future agents that match its selector. If several match, the highest priority wins.</p>
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   <div class="actions">

@@ -1,0 +1,30 @@
+<!-- The packages and connection settings assigned to one agent, with their status. -->
+<script lang="ts">
+  import { assignments, type AgentAssignment } from '../lib/assignments';
+  import { revisionLabel } from '../lib/rollout-words';
+  import { assignmentHref } from '../lib/router.svelte';
+  import { visible } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+  import Fault from './Fault.svelte';
+  import Section from './Section.svelte';
+  import StatusMark from './StatusMark.svelte';
+  import Table from './Table.svelte';
+
+  const { uid }: { uid: string } = $props();
+  const COLUMNS = [{ id: 'name', head: 'Assignment', least: 160 }, { id: 'state', head: 'State', least: 140 }];
+  const agentId = $derived(uid);
+  const list = new Watched(() => assignments.ofAgent(agentId));
+  $effect(() => list.follow(['agents', agentId], 'assignments'));
+</script>
+
+{#snippet cell(id: string, { assignment, config, revision, version, state, reason }: AgentAssignment)}
+  {#if id === 'name'}<a href={assignmentHref(assignment)}>{config}</a> {revision === null ? '' : revisionLabel({ revision, version })}
+  {:else}<StatusMark kind={state === 'waiting' ? 'outcome' : 'config'} word={state} />{#if reason}<bdi class="detail">{visible(reason)}</bdi>{/if}{/if}
+{/snippet}
+
+<Fault what="Could not load packages and connection settings" error={list.error} />
+{#if list.value?.items.length}
+  <Section title="Packages and connection settings">
+    <Table caption="Assigned to this agent" columns={COLUMNS} rows={list.value.items} key={(item) => item.assignment} {cell} />
+  </Section>
+{/if}

@@ -1,0 +1,84 @@
+<!-- One package: its versions, their files and its rollouts. -->
+<script lang="ts">
+  import ActButton from '../components/ActButton.svelte';
+  import Age from '../components/Age.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import Fault from '../components/Fault.svelte';
+  import PackageUpload from '../components/PackageUpload.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import RolloutList from '../components/RolloutList.svelte';
+  import Section from '../components/Section.svelte';
+  import Table from '../components/Table.svelte';
+  import { api } from '../lib/api';
+  import { packagePath, packages, type PackageVersion } from '../lib/packages';
+  import { router } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { curl, shellQuote } from '../lib/shell';
+  import { bytes, count, oneLine } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+
+  const { name }: { name: string } = $props();
+  const COLUMNS = [
+    { id: 'version', head: 'Version', least: 90 },
+    { id: 'files', head: 'Files', least: 300, fold: 1, label: '' },
+    { id: 'uploaded', head: 'Uploaded', least: 100, fold: 2 },
+    { id: 'buttons', head: 'Actions', least: 80 },
+  ];
+  const watched = new Watched(() => packages.get(name));
+  $effect(() => watched.follow('configs', 'assignments'));
+  const item = $derived(watched.error?.status === 404 ? null : watched.value);
+  const latest = $derived(item?.versions[0]);
+  const why = $derived(session.whyNot('operator'));
+  let dialog = $state<'upload' | 'delete' | { version: string } | null>(null);
+  const onclose = (): void => void (dialog = null);
+  const refresh = (): void => watched.soon();
+</script>
+
+{#snippet cell(id: string, { version, files, created_at, author }: PackageVersion)}
+  {#if id === 'version'}{oneLine(version)}
+  {:else if id === 'files'}
+    {#each files as file (file.platform)}
+      <p>{file.platform} <span class="muted">{bytes(file.size)}, {file.signed ? 'signed' : 'unsigned'}, <code title="SHA-256 {file.sha256}">{file.sha256.slice(0, 12)}</code></span></p>
+    {/each}
+  {:else if id === 'uploaded'}<Age time={created_at} /><span class="detail">by {oneLine(author)}</span>
+  {:else if !why && item?.versions.length !== 1}
+    <button type="button" class="button plain danger" aria-label="Delete version {version}" onclick={() => (dialog = { version })}>Delete</button>
+  {/if}
+{/snippet}
+
+<svelte:head><title>{name} · Muster</title></svelte:head>
+
+<div class="page">
+  <header>
+    <p class="small"><a href="/packages">Packages</a></p>
+    <PageTitle title={oneLine(name)} summary={item && `${item.type === 'addon' ? 'Add-on' : 'Top-level'} package with ${count(item.versions.length, 'version')}.`} />
+  </header>
+  <Fault what="Could not load the package" error={watched.error} />
+  {#if item}
+    <div class="actions">
+      <ActButton look="primary" {why} onclick={() => (dialog = 'upload')}>Upload version</ActButton>
+      {#if !why}
+        <a class="button" href="/new-assignment?config=package/{name}">Assign to agents</a>
+        <ActButton look="danger" why={item.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton>
+      {/if}
+    </div>
+    <div class="two">
+      <div><Section title="Versions"><Table caption="Package versions" columns={COLUMNS} rows={item.versions} key={(row) => row.version} {cell} /></Section></div>
+      <div><Section title="Assignments"><RolloutList config="package/{name}" latest={latest?.revision ?? 0} label="version {latest?.version}" /></Section></div>
+    </div>
+    <AsCommand command="muster packages show {shellQuote(name)}" call={curl(window.location.origin, api.base + packagePath(name))} />
+  {/if}
+</div>
+
+{#if dialog === 'upload'}<PackageUpload existing={item ?? undefined} ondone={refresh} {onclose} />
+{:else if dialog === 'delete'}
+  <ConfirmDialog title="Delete {name}?" action="Delete" danger typed={name} act={() => packages.remove(name).then(() => router.go('/packages'))} {onclose}>
+    <p>All its versions are deleted from the server. This cannot be undone.</p>
+  </ConfirmDialog>
+{:else if dialog}
+  {@const { version } = dialog}
+  <ConfirmDialog title="Delete version {version}?" action="Delete" danger act={() => packages.removeVersion(name, version).then(refresh)} {onclose}>
+    <p>Its files are deleted from the server, so you can no longer roll back to it.</p>
+  </ConfirmDialog>
+{/if}
