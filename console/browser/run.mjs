@@ -21,6 +21,7 @@ import { offerCases } from './cases-offers.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
 import { serviceCases } from './cases-services.mjs';
+import { trustCases } from './cases-trust.mjs';
 import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
 import { startMachine } from './machine.mjs';
@@ -29,6 +30,7 @@ import { startMachine } from './machine.mjs';
 const SANDBOX_CASES = [
   lookCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
   offerCases,
+  trustCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

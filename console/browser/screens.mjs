@@ -159,6 +159,14 @@ export const SCREENS = [
   ['connections', async (page) => (await open(page, '/connections'), await page.getByText('/v1/logs').waitFor())],
   ['connection', async (page) => (await open(page, '/connections/monitoring'), await page.getByText('1 of 1 agent applied').waitFor())],
   ['connection-edit', async (page) => (await open(page, '/connections/monitoring'), await press(page, 'Edit'), await page.getByText('TLS, client certificate and proxy').first().click())],
+  ['certificates', async (page, { sandbox }) => {
+    await sandbox.api('PATCH', '/trust/policy', { require_approval: true, issue: 'token' });
+    await sandbox.api('POST', '/trust/rules', { name: 'gateways', origin: 'token', selector: 'service.name=otelcol-gateway' });
+    for (const n of [90, 91]) await sandbox.addAgent({ n, name: 'otelcol-store' });
+    await sandbox.waitFor('/trust', ({ pending, registered }) => pending === 2 && registered === 1);
+    await open(page, '/certificates');
+    for (const n of [91, 9]) await rowOf(page, n).waitFor();
+  }, { whole: true }],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

@@ -46,6 +46,7 @@
     package: () => import('./pages/Package.svelte'),
     connections: () => import('./pages/Connections.svelte'),
     connection: () => import('./pages/Connection.svelte'),
+    certificates: () => import('./pages/Certificates.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };
 

@@ -3,6 +3,7 @@
 <script lang="ts">
   import type { AgentDetail } from '../lib/api';
   import { abilities } from '../lib/capabilities';
+  import { session } from '../lib/session.svelte';
   import { can } from '../lib/states';
   import { count, visible } from '../lib/text';
   import Abilities from './Abilities.svelte';
@@ -10,9 +11,11 @@
   import AgentConfig from './AgentConfig.svelte';
   import AgentLabels from './AgentLabels.svelte';
   import Age from './Age.svelte';
+  import AgentTrustPanel from './AgentTrustPanel.svelte';
   import Attributes from './Attributes.svelte';
   import BuiltWith from './BuiltWith.svelte';
   import CopyButton from './CopyButton.svelte';
+  import CustomMessages from './CustomMessages.svelte';
   import DataTree from './DataTree.svelte';
   import EffectiveConfig from './EffectiveConfig.svelte';
   import HealthTree from './HealthTree.svelte';
@@ -94,15 +97,18 @@
     {#if agent.components}
       <Section title="Available components">
         {#if agent.components.tree}<BuiltWith tree={agent.components.tree} />
-        {:else}<p class="muted">Announced by hash only; the list was not sent.</p>{/if}
+        {:else}<p class="muted">The agent has sent only the hash of its component list so far.</p>{/if}
       </Section>
     {/if}
+
+    {#if agent.custom_capabilities.length > 0 && !session.whyNot('operator')}<Section title="Custom messages"><CustomMessages {agent} /></Section>{/if}
 
     <Section title="Messages"><Messages uid={agent.instance_uid} /></Section>
   </div>
 
   <div class="column">
     <Section title="Labels"><AgentLabels {agent} {ondone} /></Section>
+    <Section title="Trust"><AgentTrustPanel uid={agent.instance_uid} /></Section>
     <Section title="Identity"><KeyValues facts={identity} /></Section>
     <Section title="Connection">
       <KeyValues facts={connection} />

@@ -1,5 +1,6 @@
 <!-- What can be done with an assignment now: each with its consequence in words and a question before it happens. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import type { Assignment } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { assignments, rollCommand, setCommand } from '../lib/assignments';
@@ -10,6 +11,7 @@
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import MissingComponents from './MissingComponents.svelte';
   import SelectorInput from './SelectorInput.svelte';
 
   interface Props {
@@ -78,6 +80,12 @@
     if (clear) ondone();
     else router.go('/assignments');
   }
+  /** Advisory, so a failure is ignored. Requested once per choice, not on every refresh of the assignment. */
+  const preview = $derived.by(() => {
+    if (asking !== 'roll') return null;
+    const revision = to;
+    return untrack(() => assignments.preview({ ...assignment, revision }, assignment.id).catch(() => null));
+  });
   const close = (): void => void (asking = null);
   const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'Batch size must be 1 to 100 percent.' : null);
 </script>
@@ -122,6 +130,7 @@
       </select>
     </label>
     {@render batches()}
+    {#await preview then found}<MissingComponents missing={found?.missing_components} />{/await}
     <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>

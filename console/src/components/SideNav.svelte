@@ -23,6 +23,7 @@
       { href: '/assignments', label: 'Assignments', pages: ['assignments', 'assignment', 'new-assignment'] },
       { href: '/packages', label: 'Packages', pages: ['packages', 'package'] },
       { href: '/connections', label: 'Connection settings', pages: ['connections', 'connection'] },
+      { href: '/certificates', label: 'Certificates', pages: ['certificates'] },
       { href: '/connect', label: 'Connect', pages: ['connect'] },
     ],
     Hosts: [

@@ -36,6 +36,7 @@ export interface Preview {
   overridden: number;
   batches: number;
   agents: PreviewAgent[];
+  missing_components?: { total: number; unchecked: number; agents: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { components: string[] })[] };
   total: number;
 }
 

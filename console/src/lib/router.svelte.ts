@@ -3,7 +3,7 @@
 export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
-  | { page: 'packages' | 'connections' }
+  | { page: 'packages' | 'connections' | 'certificates' }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
@@ -52,6 +52,7 @@ const PLAIN: Record<string, Route> = {
   settings: { page: 'settings' },
   packages: { page: 'packages' },
   connections: { page: 'connections' },
+  certificates: { page: 'certificates' },
   connect: { page: 'connect' },
 };
 

@@ -103,9 +103,16 @@ const DEPLOYED: Record<string, Mark> = {
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'failed to reach its desired state' },
 };
 
+const TRUST: Record<string, Mark> = {
+  pending: { word: 'pending', shape: 'diamond', tone: 'warn', means: 'waiting for approval' },
+  approved: { word: 'approved', shape: 'check', tone: 'ok', means: 'receives what is assigned to it' },
+  rejected: { word: 'rejected', shape: 'barred', tone: 'idle', means: 'refused by an operator' },
+  revoked: { word: 'revoked', shape: 'cross', tone: 'bad', means: 'its credentials are no longer accepted' },
+};
+
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED,
+  deployed: DEPLOYED, trust: TRUST,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);
