@@ -1,7 +1,7 @@
 // Every screen as axe sees it, on wide and narrow windows, light and dark, with the commands unfolded; and that none is
 // wider than its window.
 import { signInTo } from './chromium.mjs';
-import { arrange, SCREENS } from './screens.mjs';
+import { arrange, fillCharts, SCREENS } from './screens.mjs';
 import { look, open, uidOf } from './steps.mjs';
 
 /** Both themes and both layouts; the full suite adds the other combinations. */
@@ -35,6 +35,7 @@ export const lookCases = LOOKS.map(([theme, width]) => [`axe finds nothing on an
   await look(page, 'sign-in');
   await signInTo(page, server, '/');
   await scanVariants(page);
+  await fillCharts(page);
   for (const [name, go] of SCREENS) {
     await go(page, found);
     await unfold(page);

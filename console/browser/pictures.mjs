@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { uidOf } from '../sandbox/agent.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
 import { openBrowser, openPage, signIn } from './chromium.mjs';
-import { arrange, SCREENS } from './screens.mjs';
+import { arrange, fillCharts, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
 const SIZES = [[1440, 900], [768, 1024], [360, 740]];
@@ -30,6 +30,7 @@ async function signedIn(browser, options, use) {
   try {
     await signIn(page, sandbox);
     await page.getByText('live', { exact: true }).waitFor();
+    await fillCharts(page);
     await use(page, found);
   } finally {
     await page.context().close();

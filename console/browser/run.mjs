@@ -8,6 +8,7 @@ import { BINARY } from '../sandbox/server.mjs';
 import { accessCases } from './cases-access.mjs';
 import { agentCases } from './cases-agents.mjs';
 import { assignmentCases } from './cases-assignments.mjs';
+import { availabilityCases } from './cases-availability.mjs';
 import { configCases } from './cases-configs.mjs';
 import { consoleCases } from './cases-console.mjs';
 import { crowdCases } from './cases-crowd.mjs';
@@ -28,7 +29,7 @@ import { startMachine } from './machine.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
+  lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
   offerCases,
   trustCases,
 ].flat();

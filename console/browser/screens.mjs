@@ -15,10 +15,20 @@ export async function arrange(sandbox, count) {
   return { sandbox, paused: id };
 }
 
+/** An hour of samples for the charts; the server records only two a minute. */
+export function fillCharts(page) {
+  const points = Array.from({ length: 120 }, (_, n) => {
+    const load = 1 + Math.sin(n / 14) / 3 + Math.sin(n * 1.7) / 12;
+    return { at: Math.round(Date.now() / 1000) - (119 - n) * 30, cpu: load * 1.2, memory_bytes: (5 + n / 60) * 2 ** 30, requests: load * 240, errors: n > 104 ? load * 3 : 0 };
+  });
+  return page.route('**/usage', (route) => route.fulfill({ json: { interval_seconds: 30, points } }));
+}
+
 /** A file that says something else than what runs, and uses a variable. */
 const DEPLOYED = shopFile({ tag: '${TAG}', worker: false });
 
 const heading = (page, name) => page.getByRole('heading', { name }).first().waitFor();
+const charts = (page) => page.locator('canvas').nth(3).waitFor();
 const rows = (page) => page.locator('[data-row]').first().waitFor();
 
 async function agent(page, n) {
@@ -28,7 +38,7 @@ async function agent(page, n) {
 
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
-  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Hosts')), { whole: true }],
+  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Services')), { whole: true }],
   ['agents', async (page) => (await open(page, '/agents'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['agents-marked', async (page) => {
     await open(page, '/agents?selector=tier%3Dworker');
@@ -90,7 +100,7 @@ export const SCREENS = [
   ['hosts', async (page) => (await open(page, '/hosts'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No matching hosts').waitFor())],
   ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'History'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
-  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor()), { whole: true }],
+  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor(), await charts(page)), { whole: true }],
   ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no response from the server').waitFor()), { whole: true }],
   ['host-labels', async (page) => {
     await open(page, '/hosts/eu-1');
@@ -99,6 +109,7 @@ export const SCREENS = [
     await page.getByRole('dialog').getByText('muster hosts set eu-1 -l zone=b').waitFor();
   }],
   ['host-cordon', async (page) => (await open(page, '/hosts/edge-7'), await page.getByRole('button', { name: 'Cordon' }).click(), await page.getByRole('dialog').getByText('muster hosts set edge-7 --cordon').waitFor())],
+  ['host-drain', async (page) => (await open(page, '/hosts/eu-1'), await press(page, 'Drain'), await page.getByRole('dialog').getByText('shop/db-1').waitFor())],
   ['host-add', async (page, { sandbox }) => {
     await open(page, '/hosts/add');
     await page.getByLabel('Name').fill('eu-3');
@@ -109,7 +120,7 @@ export const SCREENS = [
   }, { whole: true }],
   ['services', async (page) => (await open(page, '/services'), await rows(page)), { whole: true }],
   ['services-none', async (page) => (await open(page, '/services?q=nothing-is-called-so'), await page.getByText('No matching services').waitFor())],
-  ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor()), { whole: true }],
+  ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor(), await charts(page)), { whole: true }],
   ['service-roll-back', async (page) => {
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Roll back to release 2' }).click();

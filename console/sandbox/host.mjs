@@ -5,7 +5,7 @@ import WebSocket from 'ws';
 import { until } from './server.mjs';
 
 export const GIB = 2 ** 30;
-const METRICS_MS = 15_000;
+const METRICS_MS = 5000;
 const now = () => new Date().toISOString();
 const digest = (text, encoding) => createHash('sha256').update(text).digest(encoding);
 
@@ -151,7 +151,7 @@ export class Host {
     this.#send('metrics', {
       seq, at: now(), dropped_before: 0, engine: { containers: state.replicas.length, up: Boolean(docker), facts: docker },
       host: {
-        cpu_busy_us: Math.round(seq * 6e7 * state.cpu), cpu_total_us: seq * 6e7, load1: 4 * state.cpu, mem_total_bytes: memory_bytes, mem_available_bytes: state.memoryFree,
+        cpu_busy_us: Math.round(seq * 2e7 * state.cpu), cpu_total_us: seq * 2e7, load1: 4 * state.cpu, mem_total_bytes: memory_bytes, mem_available_bytes: state.memoryFree,
         swap_used_bytes: 0, disk: disk.map((mount) => ({ ...mount, inodes_total: 1e6, inodes_free: 9e5 })), net: [],
       },
       agent: { rss_bytes: 2e7, cpu_us: seq * 5e4, reconciles: seq, reconciles_with_changes: 1, reconcile_last_us: 900, connects: 1 },

@@ -2,13 +2,14 @@
      in its place, remove it. Each says what it does before it is done. -->
 <script lang="ts">
   import { setCommand, whyNotRemove } from '../lib/host-words';
-  import { hosts, type Host, type HostChange } from '../lib/hosts';
+  import { hosts, isDraining, type Host, type HostChange } from '../lib/hosts';
   import { hostHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { count, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import DrainActions from './DrainActions.svelte';
 
   interface Props {
     host: Host;
@@ -42,8 +43,9 @@
 </script>
 
 <div class="actions">
-  <ActButton {why} onclick={() => (asking = 'mode')}>{cordoned ? 'Uncordon' : 'Cordon'}</ActButton>
+  {#if !isDraining(host)}<ActButton {why} onclick={() => (asking = 'mode')}>{cordoned ? 'Uncordon' : 'Cordon'}</ActButton>{/if}
   {#if !why}
+    <DrainActions {host} {ondone} />
     <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
     {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
     {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace host</a>{/if}

@@ -5,6 +5,7 @@
   import { hostHref } from '../lib/router.svelte';
   import { number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
+  import HostingSummary from './HostingSummary.svelte';
   import Section from './Section.svelte';
   import StatusMark from './StatusMark.svelte';
 
@@ -27,6 +28,7 @@
     {/each}
     {#if ill.length > MOST}<p class="small"><a href="/hosts?show=needs+you">All {number(ill.length)} that need attention</a></p>{/if}
   </Section>
+  <HostingSummary hosts={all} />
 {/if}
 
 <style>

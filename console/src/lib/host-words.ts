@@ -65,13 +65,13 @@ function useOf(free: number | null, total: number): Use | null {
 
 const percent = (share: number): string => `${Math.round(share * 100)} %`;
 
-export function cpuUse(host: Host): Use | null {
+export function cpuUse(host: Pick<Host, 'cpus' | 'cpu_used'>): Use | null {
   if (host.cpu_used === null) return null;
   const free = (1 - host.cpu_used) * host.cpus;
   return { share: host.cpu_used, used: percent(host.cpu_used), free: `${free.toFixed(1)} of ${number(host.cpus)} free`, room: `${free.toFixed(1)} of ${count(host.cpus, 'CPU')} free` };
 }
-export const memoryUse = (host: Host): Use | null => useOf(host.memory_available_bytes, host.memory_bytes);
-export const diskUse = (host: Host): Use | null => useOf(host.disk_free_bytes, host.disk_total_bytes);
+export const memoryUse = (host: Pick<Host, 'memory_bytes' | 'memory_available_bytes'>): Use | null => useOf(host.memory_available_bytes, host.memory_bytes);
+export const diskUse = (host: Pick<Host, 'disk_total_bytes' | 'disk_free_bytes'>): Use | null => useOf(host.disk_free_bytes, host.disk_total_bytes);
 
 /** The marks of a host: its state and what operators or a restore make of it. */
 export function marksOf(host: Host): string[] {
@@ -134,8 +134,8 @@ export function agentsSelector(host: Pick<Host, 'machine_id'>): string {
 /** Why it cannot be removed; null when it can. */
 export function whyNotRemove(host: Host): string | null {
   if (host.replicas === 0) return null;
-  if (host.replicas === 1) return '1 replica is scheduled here: remove its service, or cordon the host and deploy it elsewhere.';
-  return `${count(host.replicas, 'replica')} are scheduled here: remove their services, or cordon the host and deploy them elsewhere.`;
+  if (host.replicas === 1) return '1 replica is scheduled here: remove its service, or drain the host.';
+  return `${count(host.replicas, 'replica')} are scheduled here: remove their services, or drain the host.`;
 }
 
 /** The command that makes the same change to a host as it is. */

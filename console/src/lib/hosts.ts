@@ -9,7 +9,7 @@ export interface Host {
   state: 'online' | 'offline' | 'joining';
   /** Since when it is so; null: it never connected. */
   since: string | null;
-  mode: 'normal' | 'cordoned';
+  mode: 'normal' | 'cordoned' | 'draining' | 'maintenance';
   /** It removes nothing until somebody ends that: the server was restored from a back-up. */
   adopting: boolean;
   labels: Record<string, string>;
@@ -76,6 +76,8 @@ export interface CreatedJoinToken extends JoinToken {
 
 /** What is changed; what is absent stays. */
 export type HostChange = Partial<Pick<Host, 'name' | 'labels' | 'mode' | 'allowed_paths' | 'adopting'>>;
+
+export const isDraining = ({ mode }: Host): boolean => mode === 'draining' || mode === 'maintenance';
 
 export const hostPath = (host: string): string => `/hosts/${encodeURIComponent(host)}`;
 

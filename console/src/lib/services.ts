@@ -8,7 +8,7 @@ export interface Replica {
   project: string;
   service: string;
   number: number;
-  state: 'starting' | 'healthy' | 'running' | 'completed' | 'unhealthy' | 'stopped' | 'failed' | 'stranded';
+  state: 'starting' | 'healthy' | 'running' | 'completed' | 'unhealthy' | 'stopped' | 'failed' | 'stranded' | 'replaced';
   phase: 'starting' | 'serving' | 'draining' | 'removing';
   /** The host's name. */
   host: string;

@@ -64,6 +64,8 @@ const HOST: Record<string, Mark> = {
   offline: { word: 'offline', shape: 'ring', tone: 'bad', means: 'not connected; its containers are left running' },
   joining: { word: 'joining', shape: 'arrow', tone: 'info', means: 'has joined and not connected yet' },
   cordoned: { word: 'cordoned', shape: 'barred', tone: 'warn', means: 'keeps its replicas and accepts no new ones' },
+  draining: { word: 'draining', shape: 'arrow', tone: 'warn', means: 'its replicas move to other hosts' },
+  maintenance: { word: 'maintenance', shape: 'barred', tone: 'warn', means: 'drained; replicas that cannot move are stopped' },
   adopting: { word: 'adopting', shape: 'half', tone: 'warn', means: 'container removal is on hold after a server restore, until confirmed' },
 };
 
@@ -76,6 +78,7 @@ const REPLICA: Record<string, Mark> = {
   stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'exited or being removed' },
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'crash-looping or could not be created' },
   stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'state unknown: its host or container engine is unreachable' },
+  replaced: { word: 'replaced', shape: 'dash', tone: 'idle', means: 'on an offline host, with a replacement elsewhere' },
 };
 
 const SERVICE: Record<string, Mark> = {

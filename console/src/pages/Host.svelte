@@ -4,6 +4,8 @@
   import AsCommand from '../components/AsCommand.svelte';
   import AuditList from '../components/AuditList.svelte';
   import CopyButton from '../components/CopyButton.svelte';
+  import DrainPlan from '../components/DrainPlan.svelte';
+  import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
   import HostActions from '../components/HostActions.svelte';
   import HostAgents from '../components/HostAgents.svelte';
@@ -14,12 +16,14 @@
   import Notice from '../components/Notice.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
+  import StrandedReplicas from '../components/StrandedReplicas.svelte';
+  import UsageCharts from '../components/UsageCharts.svelte';
   import UseBar from '../components/UseBar.svelte';
   import { api } from '../lib/api';
   import { audit } from '../lib/audit';
   import { clock } from '../lib/clock.svelte';
   import { agentsSelector, cpuUse, diskUse, hostSentence, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
-  import { hostPath, hosts } from '../lib/hosts';
+  import { hostPath, hosts, isDraining } from '../lib/hosts';
   import { curl, shellQuote } from '../lib/shell';
   import { bytes, count, number, oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -88,7 +92,11 @@
           <ul>{#each problemsOf(host) as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul>
         </Notice>
       {/if}
+      <FailoverStatus only={[host.name]} />
+      <StrandedReplicas {host} replicas={watched.value.replicas} ondone={soon} />
       <HostActions {host} etag={watched.value.etag} ondone={() => watched.now()} />
+      {#if isDraining(host)}<Section title="Drain"><DrainPlan host={host.id} started /></Section>{/if}
+      <UsageCharts path={hostPath(host.id)} />
       <div class="two">
         <div>
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>

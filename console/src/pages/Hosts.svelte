@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AddHost from '../components/AddHost.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
   import HostTable from '../components/HostTable.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -36,6 +37,7 @@
 
 <div class="page">
   <PageTitle title="Hosts" summary={list.value && hostsSentence(all)} />
+  <FailoverStatus />
   <Fault what="Could not load hosts" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
   {#if all.length > 0}

@@ -79,7 +79,6 @@
             </ul>
           </Section>
         {/if}
-        {@render hosts()}
         <Section title="Active rollouts" aside={waiting.length > 0 ? number(waiting.length) : null}>
           {#each waiting as assignment (assignment.id)}<RolloutLine {assignment} />
           {:else}<p class="muted small">None. <a href="/assignments">All assignments</a></p>{/each}
@@ -94,6 +93,7 @@
         </Section>
       </div>
       <div class="column">
+        {@render hosts()}
         {#if seen.versions}<Section title="Versions"><VersionBars versions={seen.versions} /></Section>{/if}
         <Section title="Server"><KeyValues facts={server} /></Section>
       </div>

@@ -3,17 +3,21 @@
 <script lang="ts">
   import AsCommand from '../components/AsCommand.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
+  import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
+  import Placement from '../components/Placement.svelte';
   import ReleaseList from '../components/ReleaseList.svelte';
   import ReplicaTable from '../components/ReplicaTable.svelte';
   import Section from '../components/Section.svelte';
   import ServiceActions from '../components/ServiceActions.svelte';
   import StatusMark from '../components/StatusMark.svelte';
+  import UsageCharts from '../components/UsageCharts.svelte';
   import { api } from '../lib/api';
+  import { projectServicePath } from '../lib/availability';
   import { deploymentHref, logsHref, projectHref, serviceHref } from '../lib/router.svelte';
   import { awayWords, deploymentSentence, fullName, isOver, stateWords } from '../lib/service-words';
   import { servicePath, services, type Release } from '../lib/services';
@@ -69,8 +73,10 @@
         </Notice>
       {/if}
       {#if awayWords([service])}<Notice tone="warn" title={awayWords([service])} />{/if}
+      <FailoverStatus only={replicas.map((replica) => replica.host)} />
       <ServiceActions {service} releases={seen.releases} {back} onclose={() => (back = null)} />
       <Section title="Replicas" aside={number(replicas.length)}><ReplicaTable {replicas} /></Section>
+      <UsageCharts path={projectServicePath(project, name)} />
       <div class="two">
         <div>
           <Section title="Releases" aside={number(seen.releases.length)}>
@@ -79,6 +85,7 @@
         </div>
         <div>
           <Section title="Details"><KeyValues {facts} /></Section>
+          <Section title="Placement"><Placement {project} service={name} /></Section>
           <Section title="Recent deployments">
             <DeploymentTable deployments={seen.deployments.slice(0, 5)} small />
           </Section>

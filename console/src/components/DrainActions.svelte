@@ -1,0 +1,29 @@
+<!-- Drains or undrains a host, after showing the plan. -->
+<script lang="ts">
+  import { availability } from '../lib/availability';
+  import { isDraining, type Host } from '../lib/hosts';
+  import { shellQuote } from '../lib/shell';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import DrainPlan from './DrainPlan.svelte';
+
+  const { host, ondone }: { host: Host; ondone: () => void } = $props();
+  let asking = $state<'drain' | 'undrain' | null>(null);
+  let stop = $state(false);
+  const onclose = (): void => void (asking = null);
+</script>
+
+{#if isDraining(host)}<button type="button" class="button" onclick={() => (asking = 'undrain')}>Undrain</button>{/if}
+{#if host.mode !== 'maintenance'}
+  <button type="button" class="button" onclick={() => ([asking, stop] = ['drain', isDraining(host)])}>{isDraining(host) ? 'Stop remaining replicas' : 'Drain'}</button>
+{/if}
+
+{#if asking === 'drain'}
+  <ConfirmDialog title="Drain {host.name}?" action="Drain host" danger={stop} command="muster hosts drain {shellQuote(host.name)}{stop ? ' --stop' : ''}" act={() => availability.drain(host.id, stop).then(ondone)} {onclose}>
+    <DrainPlan host={host.id} />
+    <div class="form"><label><input type="checkbox" bind:checked={stop} /> Stop replicas that cannot move, for maintenance</label></div>
+  </ConfirmDialog>
+{:else if asking === 'undrain'}
+  <ConfirmDialog title="Undrain {host.name}?" action="Undrain host" command="muster hosts undrain {shellQuote(host.name)}" act={() => availability.undrain(host.id).then(ondone)} {onclose}>
+    <p>Stopped replicas start again, and the host accepts new ones.</p>
+  </ConfirmDialog>
+{/if}
