@@ -14,6 +14,7 @@ import { consoleCases } from './cases-console.mjs';
 import { crowdCases } from './cases-crowd.mjs';
 import { demoHostCases } from './cases-demo-hosts.mjs';
 import { demoCases } from './cases-demo.mjs';
+import { domainCases } from './cases-domains.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
@@ -32,6 +33,7 @@ const SANDBOX_CASES = [
   lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
   offerCases,
   trustCases,
+  domainCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

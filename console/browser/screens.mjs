@@ -1,5 +1,6 @@
 // Every screen of the console, each brought into a state worth looking at: what is photographed by pictures.mjs and
 // scanned by the tests. A new page gets a row here, and with it pictures in all sizes and a look by axe.
+import { addDomains } from '../sandbox/sample-domains.mjs';
 import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
 import { open, press, rowOf, uidOf, write } from './steps.mjs';
@@ -178,6 +179,7 @@ export const SCREENS = [
     await open(page, '/certificates');
     for (const n of [91, 9]) await rowOf(page, n).waitFor();
   }, { whole: true }],
+  ['domains', async (page, { sandbox }) => (await addDomains(sandbox), await open(page, '/domains'), await page.getByText('DNS points to').waitFor()), { whole: true }],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

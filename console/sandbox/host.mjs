@@ -12,7 +12,7 @@ const digest = (text, encoding) => createHash('sha256').update(text).digest(enco
 function facts({ name, os, engine, diskFree }) {
   const docker = { version: engine, api_min: '1.24', api_max: '1.51', api: '1.51', storage_driver: 'overlay2', firewall_backend: 'iptables', cgroup_version: '2', live_restore: true, root_dir: '/var/lib/docker', host_access: true };
   const disk = [{ mount: '/var/lib/docker', total_bytes: 160 * GIB, free_bytes: diskFree, fs: 'ext4' }];
-  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, docker: engine ? docker : undefined };
+  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, ingress: true, docker: engine ? docker : undefined };
 }
 
 const identity = ({ name }) => ({ machine_id: `machine-${name}`, instance_id: `instance-${name}`, wg_public_key: digest(name, 'base64') });
@@ -142,6 +142,12 @@ export class Host {
     state.replicas = specs;
     const replicas = specs.map((spec) => replicaReport(spec, state));
     this.#send('state_applied', { epoch, generation, result: items.length > 0 ? 'partial' : 'applied', sections, items, replicas, removed, duration_ms: 1 });
+    this.#send('ingress_status', { backends: [] });
+    // No CA is contacted: an order fails unless the state holds a certificate to answer it with.
+    for (const { cert_id, name } of state.desired.ingress?.acme?.orders ?? []) {
+      if (state.certificate) this.#send('cert_issued', { cert_id, ...state.certificate });
+      else this.#send('cert_failed', { cert_id, code: 'dns_mismatch', message: `DNS points to another address: ${name} resolves to 198.51.100.7` });
+    }
   }
 
   #metrics() {

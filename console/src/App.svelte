@@ -47,6 +47,7 @@
     connections: () => import('./pages/Connections.svelte'),
     connection: () => import('./pages/Connection.svelte'),
     certificates: () => import('./pages/Certificates.svelte'),
+    domains: () => import('./pages/Domains.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };
 

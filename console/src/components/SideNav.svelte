@@ -30,6 +30,7 @@
       { href: '/hosts', label: 'Hosts', pages: ['hosts', 'host', 'add-host'] },
       { href: '/services', label: 'Services', pages: ['services', 'service', 'project', 'deploy', 'logs'] },
       { href: '/deployments', label: 'Deployments', pages: ['deployments', 'deployment'] },
+      { href: '/domains', label: 'Domains', pages: ['domains'] },
     ],
     Administration: [
       { href: '/activity', label: 'Audit log', pages: ['activity'] },

@@ -3,7 +3,7 @@
 export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
-  | { page: 'packages' | 'connections' | 'certificates' }
+  | { page: 'packages' | 'connections' | 'certificates' | 'domains' }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
@@ -53,6 +53,7 @@ const PLAIN: Record<string, Route> = {
   packages: { page: 'packages' },
   connections: { page: 'connections' },
   certificates: { page: 'certificates' },
+  domains: { page: 'domains' },
   connect: { page: 'connect' },
 };
 

@@ -113,9 +113,18 @@ const TRUST: Record<string, Mark> = {
   revoked: { word: 'revoked', shape: 'cross', tone: 'bad', means: 'its credentials are no longer accepted' },
 };
 
+const CERTIFICATE: Record<string, Mark> = {
+  off: { word: 'off', shape: 'dash', tone: 'idle', means: 'served over plain HTTP' },
+  pending: { word: 'pending', shape: 'arrow', tone: 'info', means: 'being ordered' },
+  valid: { word: 'valid', shape: 'check', tone: 'ok', means: 'served over HTTPS' },
+  renewing: { word: 'renewing', shape: 'arrow', tone: 'info', means: 'still valid, and due for renewal' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'could not be issued' },
+  expired: { word: 'expired', shape: 'cross', tone: 'bad', means: 'clients reject it' },
+};
+
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED, trust: TRUST,
+  deployed: DEPLOYED, certificate: CERTIFICATE, trust: TRUST,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);

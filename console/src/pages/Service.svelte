@@ -14,6 +14,7 @@
   import ReplicaTable from '../components/ReplicaTable.svelte';
   import Section from '../components/Section.svelte';
   import ServiceActions from '../components/ServiceActions.svelte';
+  import ServiceDomains from '../components/ServiceDomains.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import UsageCharts from '../components/UsageCharts.svelte';
   import { api } from '../lib/api';
@@ -76,6 +77,7 @@
       <FailoverStatus only={replicas.map((replica) => replica.host)} />
       <ServiceActions {service} releases={seen.releases} {back} onclose={() => (back = null)} />
       <Section title="Replicas" aside={number(replicas.length)}><ReplicaTable {replicas} /></Section>
+      <ServiceDomains {project} service={name} />
       <UsageCharts path={projectServicePath(project, name)} />
       <div class="two">
         <div>

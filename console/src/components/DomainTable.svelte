@@ -1,0 +1,58 @@
+<!-- Domains with their backend and certificate state, and why issuance failed. -->
+<script lang="ts">
+  import { asApiError, type ApiError } from '../lib/api';
+  import { ingress, routeName, type Domain } from '../lib/ingress';
+  import { serviceHref } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { shellQuote } from '../lib/shell';
+  import { absolute } from '../lib/time';
+  import { count, visible } from '../lib/text';
+  import Age from './Age.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import Fault from './Fault.svelte';
+  import StatusMark from './StatusMark.svelte';
+  import Table from './Table.svelte';
+
+  const { domains, ondone }: { domains: Domain[]; ondone: () => void } = $props();
+  const COLUMNS = [
+    { id: 'name', head: 'Domain', least: 180 },
+    { id: 'service', head: 'Service', least: 150, fold: 2 },
+    { id: 'certificate', head: 'Certificate', least: 280, fold: 1 },
+    { id: 'buttons', head: 'Actions', least: 140 },
+  ];
+  let removing = $state.raw<Domain | null>(null);
+  let error = $state.raw<ApiError | null>(null);
+
+  async function retry(name: string): Promise<void> {
+    error = await ingress.retry(name).then(() => null, asApiError);
+    ondone();
+  }
+</script>
+
+{#snippet cell(id: string, domain: Domain)}
+  {#if id === 'name'}
+    {#if domain.name.startsWith('*')}{routeName(domain)}{:else}<a href={domain.url} target="_blank" rel="noreferrer" data-row>{routeName(domain)}</a>{/if}
+    {#if domain.source === 'compose'}<span class="detail">defined in the Compose file</span>{/if}
+  {:else if id === 'service'}
+    <a href={serviceHref(domain.project, domain.service)}>{domain.project}/{domain.service}</a>
+    <span class="detail">port {domain.port}, {count(domain.backends, 'backend')}</span>
+  {:else if id === 'certificate'}
+    <StatusMark kind="certificate" word={domain.certificate_state} />
+    {#if domain.certificate}<span class="detail">Expiry: <Age time={domain.certificate.not_after} /></span>{/if}
+    {#if domain.error}<bdi class="detail">{visible(domain.error)}</bdi>{/if}
+    {#if domain.retry_at}<span class="detail">Next attempt: {absolute(domain.retry_at)}</span>{/if}
+  {:else if !session.whyNot('operator')}
+    {#if domain.error}<button type="button" class="button plain" aria-label="Retry {routeName(domain)}" onclick={() => retry(domain.name)}>Retry</button>{/if}
+    {#if domain.source === 'manual'}<button type="button" class="button plain danger" aria-label="Remove {routeName(domain)}" onclick={() => (removing = domain)}>Remove</button>{/if}
+  {/if}
+{/snippet}
+
+<Fault what="Could not order the certificate" {error} />
+<Table caption="Domain routes" columns={COLUMNS} rows={domains} key={routeName} {cell} none="Add a domain to serve a service over HTTPS." />
+
+{#if removing}
+  {@const domain = removing}
+  <ConfirmDialog title="Remove {routeName(domain)}?" action="Remove domain" danger command="muster domains rm {shellQuote(routeName(domain))}" act={() => ingress.removeDomain(domain).then(ondone)} onclose={() => (removing = null)}>
+    <p>Its requests will no longer reach {domain.project}/{domain.service}. The service keeps running.</p>
+  </ConfirmDialog>
+{/if}

@@ -1,0 +1,16 @@
+<!-- The domains of one service, if it has any. -->
+<script lang="ts">
+  import { ingress } from '../lib/ingress';
+  import { Watched } from '../lib/watched.svelte';
+  import DomainTable from './DomainTable.svelte';
+  import Fault from './Fault.svelte';
+  import Section from './Section.svelte';
+
+  const { project, service }: { project: string; service: string } = $props();
+  const list = new Watched(ingress.domains);
+  $effect(() => list.follow('projects'));
+  const domains = $derived(list.value?.filter((domain) => domain.project === project && domain.service === service) ?? []);
+</script>
+
+<Fault what="Could not load domains" error={list.error} />
+{#if domains.length > 0}<Section title="Domains"><DomainTable {domains} ondone={() => list.soon()} /></Section>{/if}

@@ -1,0 +1,68 @@
+<!-- Domains, their certificates and the ingress hosts that serve them. -->
+<script lang="ts">
+  import ActButton from '../components/ActButton.svelte';
+  import AddDomain from '../components/AddDomain.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import DomainCertificates from '../components/DomainCertificates.svelte';
+  import DomainTable from '../components/DomainTable.svelte';
+  import Fault from '../components/Fault.svelte';
+  import KeyValues from '../components/KeyValues.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import Section from '../components/Section.svelte';
+  import StatusMark from '../components/StatusMark.svelte';
+  import Table from '../components/Table.svelte';
+  import { api } from '../lib/api';
+  import { ingress, type Domain, type Ingress } from '../lib/ingress';
+  import { hostHref } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { curl } from '../lib/shell';
+  import { count, number, visible } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+
+  const COLUMNS = [{ id: 'name', head: 'Host', least: 110 }, { id: 'state', head: 'State', least: 120 }, { id: 'addresses', head: 'Addresses', least: 130, fold: 1, class: 'mono' }];
+  const watched = new Watched(() => Promise.all([ingress.domains(), ingress.certificates(), ingress.status()]));
+  $effect(() => watched.follow('projects', 'hosts'));
+  const ondone = (): void => watched.soon();
+  let adding = $state(false);
+
+  function summary(domains: Domain[]): string {
+    if (domains.length === 0) return 'No domains yet';
+    const failing = domains.filter((domain) => domain.error || domain.backends === 0 || domain.certificate_state === 'expired').length;
+    return `${count(domains.length, 'domain')}; ${failing === 0 ? 'no problems' : `${number(failing)} with problems`}.`;
+  }
+</script>
+
+{#snippet cell(id: string, host: Ingress['hosts'][number])}
+  {#if id === 'name'}<a href={hostHref(host)}>{host.name}</a> <span class="muted">{host.primary ? 'primary' : ''}</span>
+  {:else if id === 'state'}<StatusMark kind="host" word={host.online ? 'online' : 'offline'} />{#if host.error}<bdi class="detail">{visible(host.error)}</bdi>{/if}
+  {:else}{host.addresses.join(', ') || '–'}{/if}
+{/snippet}
+
+<svelte:head><title>Domains · Muster</title></svelte:head>
+
+<div class="page">
+  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0])} />
+  <Fault what="Could not load domains" error={watched.error} />
+  {#if watched.value}
+    {@const [domains, certificates, { hosts, settings }] = watched.value}
+    <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton></div>
+    <DomainTable {domains} {ondone} />
+    <div class="two">
+      <div><Section title="TLS certificates"><DomainCertificates {certificates} {ondone} /></Section></div>
+      <div>
+        <Section title="Ingress hosts" aside="point DNS at these addresses"><Table caption="Hosts" columns={COLUMNS} rows={hosts} key={(host) => host.id} {cell} none="No ingress hosts" /></Section>
+        <Section title="Ingress settings">
+          <KeyValues facts={[
+            { name: 'Ports', value: `HTTP ${settings.http_port}, HTTPS ${settings.https_port}` },
+            { name: 'ACME directory', value: settings.acme_directory, code: true },
+            { name: 'ACME contact', value: settings.acme_email || 'none' },
+          ]} />
+          <p class="detail">Change them with <code>muster ingress set</code>.</p>
+        </Section>
+      </div>
+    </div>
+  {/if}
+  <AsCommand command="muster domains list" call={curl(window.location.origin, `${api.base}/domains`)} more={[{ name: 'add', text: 'muster domains add shop.example.net shop/web' }]} />
+</div>
+
+{#if adding}<AddDomain {ondone} onclose={() => (adding = false)} />{/if}
