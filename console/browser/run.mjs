@@ -18,6 +18,7 @@ import { domainCases } from './cases-domains.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
+import { meshCases } from './cases-mesh.mjs';
 import { navigationCases } from './cases-navigation.mjs';
 import { offerCases } from './cases-offers.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
@@ -34,6 +35,7 @@ const SANDBOX_CASES = [
   offerCases,
   trustCases,
   domainCases,
+  meshCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

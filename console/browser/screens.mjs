@@ -180,6 +180,7 @@ export const SCREENS = [
     for (const n of [91, 9]) await rowOf(page, n).waitFor();
   }, { whole: true }],
   ['domains', async (page, { sandbox }) => (await addDomains(sandbox), await open(page, '/domains'), await page.getByText('DNS points to').waitFor()), { whole: true }],
+  ['mesh', async (page) => (await open(page, '/mesh'), await heading(page, 'Links from')), { whole: true }],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

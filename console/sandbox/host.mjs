@@ -12,7 +12,7 @@ const digest = (text, encoding) => createHash('sha256').update(text).digest(enco
 function facts({ name, os, engine, diskFree }) {
   const docker = { version: engine, api_min: '1.24', api_max: '1.51', api: '1.51', storage_driver: 'overlay2', firewall_backend: 'iptables', cgroup_version: '2', live_restore: true, root_dir: '/var/lib/docker', host_access: true };
   const disk = [{ mount: '/var/lib/docker', total_bytes: 160 * GIB, free_bytes: diskFree, fs: 'ext4' }];
-  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, ingress: true, docker: engine ? docker : undefined };
+  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, wg: { mode: 'userspace' }, ingress: true, docker: engine ? docker : undefined };
 }
 
 const identity = ({ name }) => ({ machine_id: `machine-${name}`, instance_id: `instance-${name}`, wg_public_key: digest(name, 'base64') });
@@ -25,6 +25,10 @@ function replicaReport(spec, { faults, startedAt }) {
   const running = { ...created, state: 'running', health: 'healthy', started_at: startedAt, ip: spec.networks?.[0]?.ip };
   if (image.ref.includes('beta')) return { ...running, state: 'unhealthy', health: 'unhealthy', last_error: 'GET /healthz returned 500' };
   return { ...running, ...faults[replica_id] };
+}
+
+function meshLink({ host_id, endpoints }, { linkState = 'up', samples }) {
+  return { host_id, state: linkState, endpoint: endpoints?.[0], rtt_us: linkState === 'up' ? 420 : null, rx_bytes: samples * 4e5, tx_bytes: samples * 3e5 };
 }
 
 const matches = (query, line) => query.replica_ids.includes(line.replica_id) && line.text.includes(query.contains ?? '') && line.ts_us >= (query.since_us ?? 0);
@@ -107,8 +111,7 @@ export class Host {
         this.#metrics();
         return this.update({ secret: data.session_secret });
       case 'desired_state':
-        this.state.desired = data;
-        return this.#apply();
+        return this.update({ desired: data });
       case 'ping':
         return this.#send('pong', { ...data, reconcile_lag_ms: 0 });
       case 'logs_query':
@@ -160,6 +163,7 @@ export class Host {
         cpu_busy_us: Math.round(seq * 2e7 * state.cpu), cpu_total_us: seq * 2e7, load1: 4 * state.cpu, mem_total_bytes: memory_bytes, mem_available_bytes: state.memoryFree,
         swap_used_bytes: 0, disk: disk.map((mount) => ({ ...mount, inodes_total: 1e6, inodes_free: 9e5 })), net: [],
       },
+      mesh: { backend: 'userspace', links: state.desired?.peers?.map((peer) => meshLink(peer, state)) },
       agent: { rss_bytes: 2e7, cpu_us: seq * 5e4, reconciles: seq, reconciles_with_changes: 1, reconcile_last_us: 900, connects: 1 },
       replicas: state.replicas.map(({ replica_id }) => ({ replica_id, cpu_us: seq * 1e6, mem_bytes: GIB / 16, mem_limit_bytes: 0, rx_bytes: 0, tx_bytes: 0, pids: 4 })),
     });

@@ -48,6 +48,7 @@
     connection: () => import('./pages/Connection.svelte'),
     certificates: () => import('./pages/Certificates.svelte'),
     domains: () => import('./pages/Domains.svelte'),
+    mesh: () => import('./pages/Mesh.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };
 

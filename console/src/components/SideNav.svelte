@@ -31,6 +31,7 @@
       { href: '/services', label: 'Services', pages: ['services', 'service', 'project', 'deploy', 'logs'] },
       { href: '/deployments', label: 'Deployments', pages: ['deployments', 'deployment'] },
       { href: '/domains', label: 'Domains', pages: ['domains'] },
+      { href: '/mesh', label: 'Mesh', pages: ['mesh'] },
     ],
     Administration: [
       { href: '/activity', label: 'Audit log', pages: ['activity'] },

@@ -3,7 +3,7 @@
 export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
-  | { page: 'packages' | 'connections' | 'certificates' | 'domains' }
+  | { page: 'packages' | 'connections' | 'certificates' | 'domains' | 'mesh' }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
@@ -54,6 +54,7 @@ const PLAIN: Record<string, Route> = {
   connections: { page: 'connections' },
   certificates: { page: 'certificates' },
   domains: { page: 'domains' },
+  mesh: { page: 'mesh' },
   connect: { page: 'connect' },
 };
 

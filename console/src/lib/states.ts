@@ -122,9 +122,21 @@ const CERTIFICATE: Record<string, Mark> = {
   expired: { word: 'expired', shape: 'cross', tone: 'bad', means: 'clients reject it' },
 };
 
+const MESH: Record<string, Mark> = {
+  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'reaches its peers' },
+  up: { word: 'up', shape: 'check', tone: 'ok', means: 'the peer responds' },
+  connecting: { word: 'connecting', shape: 'arrow', tone: 'info', means: 'waiting for a handshake' },
+  degraded: { word: 'degraded', shape: 'half', tone: 'warn', means: 'some traffic does not get through' },
+  down: { word: 'down', shape: 'cross', tone: 'bad', means: 'the peer does not respond' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'the mesh does not work on this host' },
+  offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'the host is not connected' },
+  standalone: { word: 'standalone', shape: 'dash', tone: 'idle', means: 'there is no other host' },
+  unsupported: { word: 'unsupported', shape: 'barred', tone: 'warn', means: 'the host agent is too old for the mesh' },
+};
+
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED, certificate: CERTIFICATE, trust: TRUST,
+  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);
