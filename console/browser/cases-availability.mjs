@@ -29,7 +29,7 @@ async function drain(page, server) {
   await look(page, 'a drained host');
 
   await open(page, '/services/app/web');
-  const { replicas, refusals } = await server.api('GET', '/projects/app/services/web/placement');
+  const { replicas, refusals } = await server.api('GET', '/services/app/web/placement');
   const placement = page.getByRole('region', { name: 'Placement' });
   await placement.locator('li', { hasText: 'on eu-2' }).getByText(replicas.find(({ host }) => host === 'eu-2').reason).waitFor();
   await placement.getByText('Ineligible hosts').click();
@@ -64,7 +64,7 @@ async function failover(page, server) {
 async function charts(page, server) {
   await server.addHost({ name: 'eu-1' });
   await deploy(server, 'app', APP);
-  await server.waitFor('/projects/app/services/web/usage', ({ points }) => points.length > 0);
+  await server.waitFor('/services/app/web/usage', ({ points }) => points.length > 0);
   await signInTo(page, server, '/hosts/eu-1');
   await page.getByRole('img', { name: 'Memory over time, peak 7.0 GiB' }).locator('canvas').waitFor();
   await open(page, '/services/app/web');

@@ -1,7 +1,7 @@
 // Client for failover, fencing, drain and replica placement.
 import { api } from './api';
 import { hostPath } from './hosts';
-import { projectPath } from './services';
+import { servicePath } from './services';
 
 export interface UnresponsiveHost {
   id: string;
@@ -27,8 +27,6 @@ export interface PlacedReplica {
   pinned_by: string | null;
 }
 
-export const projectServicePath = (project: string, service: string): string => `${projectPath(project)}/services/${encodeURIComponent(service)}`;
-
 export const availability = {
   failover: () => api.get<{ held_until: string | null; hosts: UnresponsiveHost[] }>('/failover'),
   failOverNow: (host: string) => api.write('POST', `${hostPath(host)}/failover`),
@@ -37,7 +35,7 @@ export const availability = {
   drain: (host: string, stop: boolean) => api.write('POST', `${hostPath(host)}/drain`, { stop }),
   undrain: (host: string) => api.write('POST', `${hostPath(host)}/undrain`),
   placement: (project: string, service: string) =>
-    api.get<{ replicas: PlacedReplica[]; refusals: Record<string, string> }>(`${projectServicePath(project, service)}/placement`),
+    api.get<{ replicas: PlacedReplica[]; refusals: Record<string, string> }>(`${servicePath(project, service)}/placement`),
 };
 
 /** The time left as "1:05", never negative. */

@@ -80,7 +80,7 @@ test('commands do the same, and quote what a shell would act on', () => {
 });
 
 test('a host with replicas cannot be removed, and a token says for whom it is', () => {
-  expect(whyNotRemove(host({ replicas: 1 }))).toBe('1 replica is scheduled here: remove its service, or cordon the host and deploy it elsewhere.');
+  expect(whyNotRemove(host({ replicas: 1 }))).toBe('1 replica is scheduled here: remove its service, or drain the host.');
   expect(whyNotRemove(host({ replicas: 0 }))).toBeNull();
   expect([tokenFor(joinToken()), tokenFor(joinToken({ host_name: 'web-1' })), tokenFor(joinToken({ for_host: 'one' }))]).toEqual(['any machine, named by hostname', 'web-1', 'replacement for one']);
 });

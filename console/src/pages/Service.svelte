@@ -18,7 +18,6 @@
   import StatusMark from '../components/StatusMark.svelte';
   import UsageCharts from '../components/UsageCharts.svelte';
   import { api } from '../lib/api';
-  import { projectServicePath } from '../lib/availability';
   import { deploymentHref, logsHref, projectHref, serviceHref } from '../lib/router.svelte';
   import { awayWords, deploymentSentence, fullName, isOver, stateWords } from '../lib/service-words';
   import { servicePath, services, type Release } from '../lib/services';
@@ -78,7 +77,7 @@
       <ServiceActions {service} releases={seen.releases} {back} onclose={() => (back = null)} />
       <Section title="Replicas" aside={number(replicas.length)}><ReplicaTable {replicas} /></Section>
       <ServiceDomains {project} service={name} />
-      <UsageCharts path={projectServicePath(project, name)} />
+      <UsageCharts path={servicePath(project, name)} />
       <div class="two">
         <div>
           <Section title="Releases" aside={number(seen.releases.length)}>
