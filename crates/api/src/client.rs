@@ -2,11 +2,18 @@
 //! [`trust`]. Every error says whether the server answered, could not be reached or could not be trusted.
 
 mod access;
+mod agent_trust;
 mod assignments;
+mod availability;
+mod commands;
 mod configs;
+mod connections;
 mod hosting;
+mod ingress;
 mod labels;
 mod mask;
+mod mesh;
+mod packages;
 mod path;
 mod trust;
 

@@ -9,8 +9,8 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 6] =
-    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths"];
+const SERVICE_KEYS: [&str; 7] =
+    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths", "domains"];
 
 /// Whether paths of hosts are allowed; read before mounts are.
 pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) -> bool {
@@ -52,7 +52,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" => {}
+            "allow_host_paths" | "domains" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }
@@ -62,6 +62,7 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
+            "keep_replacement" => placement.keep_replacement = value.boolean(problems).unwrap_or(false),
             "host" => {
                 let Some(text) = value.text(problems) else { continue };
                 match name::label(&text, 255) {
@@ -89,7 +90,9 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 Some(text) => problems.error(&value, format!("{} is not a valid label key", shown(&text))),
                 None => {}
             },
-            _ => unsupported(&value, &key, &[], &["host", "selector", "spread"], problems),
+            _ => {
+                unsupported(&value, &key, &[], &["host", "selector", "spread", "keep_replacement"], problems)
+            }
         }
     }
 }

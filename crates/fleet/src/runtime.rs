@@ -10,6 +10,7 @@ use opamp_proto::ServerCapabilities;
 use opamp_proto::server::SessionSettings;
 use opamp_proto::wire::ServerCapabilities as Bit;
 use opamp_server::{Server, TlsSource};
+use server_base::blobs::files::FileBlobs;
 use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use server_base::secrets::Sealer;
@@ -20,10 +21,12 @@ use tokio::sync::watch;
 
 use crate::Context;
 use crate::agents::{self, Fleet};
+use crate::components::Components;
 use crate::configs::{Configs, Rollouts};
 use crate::enrolment::Credentials;
 use crate::metrics::Metrics;
 use crate::opamp::{Census, Endpoint, Watched, WriteBehind};
+use crate::trust::{self, Trust};
 
 /// The path of the OpAMP endpoint (MODEL-7).
 pub const OPAMP_PATH: &str = "/v1/opamp";
@@ -34,6 +37,8 @@ const CLOSE_AGENTS: Duration = Duration::from_secs(4);
 /// The server's settings that concern the fleet.
 #[derive(Debug, Clone)]
 pub struct Settings {
+    /// Whether the OpAMP listener itself uses TLS.
+    pub terminates_tls: bool,
     /// Maximum number of stored agents.
     pub max_agents: Option<u64>,
     /// Maximum size of an OpAMP message in bytes.
@@ -46,6 +51,10 @@ pub struct Settings {
     pub agent_expiry: Option<Duration>,
     /// How long a rollout waits for an agent's answer.
     pub rollout_patience: Option<Duration>,
+    /// Where package files are stored.
+    pub blobs: FileBlobs,
+    /// Whether agents reach the server over TLS.
+    pub public_tls: bool,
 }
 
 /// The fleet's state in one server process. Clones share it.
@@ -74,7 +83,8 @@ impl Runtime {
         }
         let counts = store.agent_counts().await?;
         let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
-        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone()).await?);
+        let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
+        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), settings.public_tls).await?);
         let endpoint = Endpoint {
             store: store.clone(),
             credentials: credentials.clone(),
@@ -87,8 +97,13 @@ impl Runtime {
             epoch: store.server_epoch(),
             sessions: AtomicU64::new(0),
             watched: Watched::default(),
+            trust,
+            components: Components::load(store.clone()).await?,
+            custom_messages: Default::default(),
+            restart_begun: Default::default(),
         };
         let server = Server::new(endpoint, protocol_settings(&settings));
+        crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
         Ok(Self { settings, store, server, credentials, census, hub, configs })
     }
 
@@ -96,7 +111,7 @@ impl Runtime {
     pub fn context(&self, base: server_base::Context) -> Context {
         let Self { store, server, credentials, census, hub, configs, .. } = self.clone();
         let fleet = Arc::new(Fleet::new(store, server.clone(), census, hub, configs.clone()));
-        Context { base, fleet, server, credentials, configs }
+        Context { base, blobs: self.settings.blobs.clone(), fleet, server, credentials, configs }
     }
 
     /// The OpAMP endpoint's metrics.
@@ -110,9 +125,7 @@ impl Runtime {
         base: &server_base::Context,
         sockets: Vec<std::net::TcpListener>,
     ) -> io::Result<Serving> {
-        let config = base.certificates.as_ref().map(|source| source.server_config(&[b"http/1.1"]));
-        let config = config.transpose().map_err(io::Error::other)?;
-        let tls = config.map(|config| -> TlsSource { Arc::new(move || config.clone()) });
+        let tls = base.certificates.as_ref().map(|source| self.tls(source)).transpose()?;
         let (end, ending) = watch::channel(false);
         let mut threads = Vec::new();
         for (number, socket) in sockets.into_iter().enumerate() {
@@ -138,9 +151,21 @@ impl Runtime {
         Ok(Serving { server: self.server.clone(), end, writer: tokio::spawn(writer.run(ending)), threads })
     }
 
+    fn tls(&self, source: &server_base::ca::CertificateSource) -> io::Result<TlsSource> {
+        let plain = source.server_config(&[b"http/1.1"]).map_err(io::Error::other)?;
+        let mutual = source.mutual_config(&[b"http/1.1"]).map_err(io::Error::other)?;
+        let server = self.server.clone();
+        Ok(Arc::new(move || {
+            Arc::clone(if server.handler().trust.wants_certificates() { &mutual } else { &plain })
+        }))
+    }
+
     fn start_tasks(&self, base: &server_base::Context) {
         base.spawn(agents::silence::run(self.server.clone()));
         base.spawn(agents::alive::run(self.clone()));
+        base.spawn(trust::task::run(self.server.clone()));
+        base.spawn(trust::task::prune(self.store.clone()));
+        base.spawn(crate::restarts::run(self.server.clone()));
         base.spawn(agents::expiry::run(self.clone()));
         let Self { configs, server, store, hub, settings, .. } = self.clone();
         base.spawn(Rollouts::new(configs, server, store, hub, settings.rollout_patience).run());
@@ -200,7 +225,10 @@ fn protocol_settings(config: &Settings) -> opamp_server::Settings {
         Bit::AcceptsStatus,
         Bit::OffersRemoteConfig,
         Bit::AcceptsEffectiveConfig,
+        Bit::OffersPackages,
         Bit::AcceptsPackagesStatus,
+        Bit::AcceptsConnectionSettingsRequest,
+        Bit::OffersConnectionSettings,
     ]
     .into_iter()
     .collect();

@@ -44,6 +44,7 @@ pub(crate) struct Parts {
     pub(crate) worker: mpsc::Sender<ToWorker>,
     pub(crate) requests: mpsc::Sender<Frame<ToAgent>>,
     pub(crate) online: watch::Sender<Option<Intervals>>,
+    pub(crate) ingress: watch::Sender<Option<host_proto::desired::Ingress>>,
     pub(crate) seen: watch::Receiver<Snapshot>,
     pub(crate) handle: LinkHandle,
 }
@@ -243,6 +244,7 @@ impl Link {
         self.parts.told = Some(told.clone());
         tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "received desired state");
         self.parts.status.state(&state.epoch, state.generation);
+        self.parts.ingress.send_replace(state.ingress.clone());
         self.tell_worker(ToWorker::Apply { told, kept }).await;
     }
 
@@ -268,6 +270,10 @@ impl Link {
     }
 
     fn request(&self, frame: Frame<ToAgent>) {
+        if let ToAgent::Maintenance(order) = &frame.body {
+            let status = order.status(self.parts.seen.borrow().replicas.as_deref());
+            return self.parts.handle.answer(frame.id, host_proto::ToServer::MaintenanceStatus(status));
+        }
         if self.parts.requests.try_send(frame).is_err() {
             tracing::warn!("too many concurrent server requests; dropped one");
         }

@@ -1,6 +1,7 @@
 //! What the two sides say, as types: [`ToServer`] is what a host sends, [`ToAgent`] what the control plane sends.
 
 mod fault;
+mod ingress;
 mod logs;
 mod metrics;
 mod session;
@@ -9,6 +10,7 @@ mod state;
 use serde_json::value::{RawValue, to_raw_value};
 
 pub use fault::{CloseCode, ErrorCode, ErrorMessage};
+pub use ingress::{CertFailed, CertFailure, CertIssued, IngressStatus, ServiceTraffic};
 pub use logs::{
     Direction, EndReason, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, LogLine, LogLines,
     LogStream, LogsAck, LogsCancel, LogsEnded, LogsQuery, LogsResult, LogsSubscribe, LogsUnsubscribe,
@@ -24,6 +26,7 @@ pub use state::{HostRemoved, LeftVolume, NetSelftest, ReplicaStatus, SectionResu
 
 use crate::desired::DesiredState;
 use crate::frame::Body;
+use crate::maintenance::{Maintenance, MaintenanceStatus};
 
 macro_rules! messages {
     ($(#[$doc:meta])* $name:ident { $($(#[$what:meta])* $variant:ident($body:ty) = $kind:literal,)* }) => {
@@ -71,6 +74,14 @@ messages! {
         StateApplied(Box<StateApplied>) = "state_applied",
         /// How replicas stand, when that changed.
         ReplicaStatus(ReplicaStatus) = "replica_status",
+        /// The primary ingress host obtained a certificate (REQ-10).
+        CertIssued(CertIssued) = "cert_issued",
+        /// It could not obtain one.
+        CertFailed(CertFailed) = "cert_failed",
+        /// Which replicas the host's proxy uses.
+        IngressStatus(IngressStatus) = "ingress_status",
+        /// How far a drain is (REQ-7).
+        MaintenanceStatus(MaintenanceStatus) = "maintenance_status",
         /// Lines that were asked for (REQ-3).
         LogsResult(LogsResult) = "logs_result",
         /// Lines of a subscription (REQ-3).
@@ -101,6 +112,8 @@ messages! {
         TokenRotate(TokenRotate) = "token_rotate",
         /// What the host should run (STATE-1).
         DesiredState(Box<DesiredState>) = "desired_state",
+        /// A drain order (REQ-7).
+        Maintenance(Maintenance) = "maintenance",
         /// Give me lines (REQ-3).
         LogsQuery(LogsQuery) = "logs_query",
         /// No more of them.

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod agent;
+pub(crate) mod certificates;
 pub(crate) mod contexts;
 pub(crate) mod operations;
 
@@ -12,21 +13,29 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use crate::complete::{Noun, names};
 use crate::logging::LogFormat;
 
+mod agent_commands;
 mod agents;
 mod assignments;
 mod configs;
+mod connections;
 mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod ingress;
+pub(crate) mod mesh;
+mod packages;
 mod services;
 
+pub(crate) use agent_commands::*;
 pub(crate) use agents::*;
 pub(crate) use assignments::*;
 pub(crate) use configs::*;
+pub(crate) use connections::*;
 pub(crate) use deploy::*;
 pub(crate) use fleet::*;
 pub(crate) use hosts::*;
+pub(crate) use packages::*;
 pub(crate) use services::*;
 
 /// Control plane for OpAMP agents and Docker hosts
@@ -99,6 +108,12 @@ pub(crate) enum Command {
     Agents(AgentsArgs),
     /// Manage agent configurations, revisions and their secrets
     Configs(ConfigsArgs),
+    /// Upload packages and roll them out to agents
+    #[command(subcommand)]
+    Packages(PackagesVerb),
+    /// Manage agents' connection settings and telemetry destinations, and rotate tokens
+    #[command(subcommand)]
+    Connections(ConnectionsVerb),
     /// Assign configurations to agents and control rollouts
     Assignments(AssignmentsArgs),
     /// Label agents in bulk
@@ -107,8 +122,12 @@ pub(crate) enum Command {
     Views(ViewsArgs),
     /// Manage agent enrolment tokens
     Tokens(TokensArgs),
+    /// Approve agents and manage their certificates and tokens
+    Certificates(certificates::CertificatesArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
+    /// Inspect and configure the encrypted network between hosts
+    Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
     /// Show the plan for a Compose project
@@ -127,6 +146,10 @@ pub(crate) enum Command {
     Secrets(SecretsArgs),
     /// Manage registry credentials
     Registries(RegistriesArgs),
+    /// Manage the domains of services
+    Domains(ingress::DomainsArgs),
+    /// Manage ingress hosts, ACME settings and certificates for domains
+    Ingress(ingress::IngressArgs),
     /// Manage users and roles
     Users(access::UsersArgs),
     /// Manage API tokens
@@ -207,6 +230,12 @@ pub(crate) struct CommonArgs {
     /// How long a rollout waits for agents that disconnect before responding (90s, 15m, 12h); 0 for no limit
     #[arg(long, env = "MUSTER_ROLLOUT_PATIENCE", default_value = "5m", value_name = "DURATION")]
     pub(crate) rollout_patience: String,
+    /// Silence after which a host is offline and leaves routes and DNS (1s to 10m)
+    #[arg(long, env = "MUSTER_HOST_OFFLINE_AFTER", default_value = "60s", value_name = "DURATION")]
+    pub(crate) host_offline_after: String,
+    /// Time offline after which a host's stateless replicas start on other hosts
+    #[arg(long, env = "MUSTER_FAILOVER_AFTER", default_value = "2m", value_name = "DURATION")]
+    pub(crate) failover_after: String,
     /// Address pool for project networks, /16 or larger
     #[arg(long, env = "MUSTER_NETWORK_RANGE", default_value = control_plane::config::DEFAULT_NETWORK_RANGE, value_name = "CIDR")]
     pub(crate) network_range: String,

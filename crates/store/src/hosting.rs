@@ -6,12 +6,15 @@
 
 pub mod counts;
 pub mod deploy;
+mod failover;
 pub mod files;
 pub mod host_logs;
 pub mod hosts;
+pub mod ingress;
 pub mod join;
 mod json;
 pub mod links;
 pub mod loads;
+pub mod mesh;
 pub mod projects;
 pub mod steps;

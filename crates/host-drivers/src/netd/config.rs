@@ -21,10 +21,16 @@ pub struct Config {
     /// Containers with DNS servers of their own. They get REFUSED for external names, so the engine asks those next.
     #[serde(default)]
     pub own_resolvers: BTreeSet<Ipv4Addr>,
+    /// The tunnels to other hosts.
+    #[serde(default)]
+    pub mesh: Option<crate::mesh::Config>,
     /// The names.
     pub dns: Dns,
     /// The ports: routes of kind `tcp` and `udp`.
     pub routes: Vec<Route>,
+    /// Domains and their certificates, on an ingress host.
+    #[serde(default)]
+    pub ingress: Option<ingress::Config>,
 }
 
 /// A network that asks for names.
@@ -52,8 +58,10 @@ impl Config {
             networks: Vec::new(),
             members: BTreeMap::new(),
             own_resolvers: BTreeSet::new(),
+            mesh: None,
             dns: Dns::default(),
             routes: Vec::new(),
+            ingress: None,
         }
     }
 
@@ -87,8 +95,10 @@ impl Config {
             networks: networks.collect(),
             members,
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
+            mesh: crate::mesh::Config::of(state),
             dns: state.dns.clone(),
             routes: state.routes.iter().filter(served).cloned().collect(),
+            ingress: ingress::Config::of(state),
         }
     }
 

@@ -15,9 +15,11 @@ use tokio::time::sleep_until;
 use super::config::Config;
 use super::control::{Asked, Control};
 use super::item::ItemStatus;
+use super::proxy::Ingress;
 use super::wire::{Request, Response, Status};
 use crate::dns::{ResolverFiles, Server};
 use crate::forward::Ports;
+use crate::mesh::{self, Mesh};
 
 /// How often what could not listen is tried again.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
@@ -31,12 +33,16 @@ pub struct Options {
     pub socket: PathBuf,
     /// What it serves at first, as from the agent's cache: names and ports work before the agent does (R41).
     pub config: Config,
+    /// The host's key and address; without them there is no mesh.
+    pub mesh: Option<mesh::Identity>,
     /// The port of the name server: 53. Tests let the kernel choose (0).
     pub dns_port: u16,
     /// Where the host keeps its own name servers.
     pub resolver: ResolverFiles,
     /// How long connections may go on when it is told to end.
     pub drain: Duration,
+    /// File for the access log of the ingress proxy.
+    pub access_log: Option<PathBuf>,
 }
 
 /// Why netd could not run.
@@ -62,9 +68,11 @@ impl Options {
         Self {
             socket: socket.into(),
             config,
+            mesh: None,
             dns_port: 53,
             resolver: ResolverFiles::default(),
             drain: Duration::from_secs(10),
+            access_log: None,
         }
     }
 }
@@ -95,8 +103,10 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
     let (asked, mut requests) = mpsc::channel::<Asked>(16);
     let mut netd = Netd {
         begun: Instant::now(),
+        mesh: Mesh::start(options.mesh),
         server: Server::new(&options.config, options.dns_port, options.resolver),
         ports: Ports::new(descriptors()),
+        ingress: Ingress::new(options.access_log, descriptors()),
         config: options.config,
         items: Vec::new(),
     };
@@ -123,17 +133,19 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         () = control.accept(&asked) => {}
         () = shutdown => {}
     }
-    let Netd { server, ports, .. } = netd;
+    let Netd { server, ports, ingress, .. } = netd;
     drop(server);
-    ports.drain(options.drain).await;
+    tokio::join!(ports.drain(options.drain), ingress.drain(options.drain));
     let _ = std::fs::remove_file(&options.socket);
     Ok(())
 }
 
 struct Netd {
     begun: Instant,
+    mesh: Mesh,
     server: Server,
     ports: Ports,
+    ingress: Ingress,
     config: Config,
     items: Vec<ItemStatus>,
 }
@@ -151,14 +163,17 @@ impl Netd {
                 pid: process::id(),
                 up_s: self.begun.elapsed().as_secs(),
                 items: self.items.clone(),
+                mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
                 ports: self.ports.counters(),
+                ingress: self.ingress.status(),
             })),
         }
     }
 
     /// Serves the configuration. Names first: a port of a project must not take a gateway's.
     async fn apply(&mut self) {
+        self.mesh.set(self.config.mesh.clone()).await;
         let mut items = Vec::new();
         for (gateway, listening) in self.server.set(&self.config).await {
             let network = self.config.networks.iter().find(|network| network.gateway == gateway);
@@ -168,6 +183,7 @@ impl Netd {
         for port in self.ports.set(&self.config).await {
             items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
         }
+        items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
         for item in items.iter().filter(|item| item.error.is_some() && !self.items.contains(item)) {
             let error = item.error.as_deref().unwrap_or_default();
             tracing::warn!(item = item.name, "{}: {error}", item.name);

@@ -15,12 +15,18 @@ pub struct Metrics {
     pub at: String,
     /// The machine.
     pub host: HostMetrics,
+    /// Mesh health; absent from agents without a mesh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<crate::mesh::MeshStatus>,
     /// The engine.
     pub engine: EngineMetrics,
     /// The agent itself and its children.
     pub agent: AgentMetrics,
     /// Running replicas.
     pub replicas: Vec<ReplicaMetrics>,
+    /// Requests that the ingress proxy handled, by service.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ingress: Vec<super::ServiceTraffic>,
     /// So many messages like this were dropped before (R24).
     pub dropped_before: u64,
 }

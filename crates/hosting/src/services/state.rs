@@ -33,7 +33,7 @@ impl Services {
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
-        let state = desired_state(&HostWorld {
+        let mut state = desired_state(&HostWorld {
             host: &host,
             epoch: self.epoch_of(&host),
             generation: host.generation,
@@ -42,6 +42,8 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown(id),
         });
+        self.ingress.snapshot().await?.fill(id, &self.sealer, &self.topology.get(), &mut state);
+        self.add_mesh(&mut state, id, &projects).await?;
         Ok(Some((state, ways)))
     }
 

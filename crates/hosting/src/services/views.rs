@@ -55,6 +55,8 @@ impl Services {
             let live = self.live.for_decisions(&load.host.id);
             HostView {
                 presence: live.presence,
+                failed_over: self.live.monitor().is_failed_over(&load.host.id),
+                mesh_failed: self.live.is_mesh_failed(&load.host.id),
                 engine_down: live.engine_down,
                 replicas: load.replicas,
                 ports,
@@ -67,6 +69,7 @@ impl Services {
                 left_volumes: left.get(&load.host.id).cloned(),
                 blocks: Blocks {
                     range: self.networks,
+                    fleet: self.topology.get().subnets(),
                     ours: load.networks.iter().map(|(_, it)| it.subnet).collect(),
                     // Of several with one name, the oldest is joined.
                     shared: load

@@ -3,7 +3,20 @@
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Fleet", &["agents", "configs", "assignments", "labels", "views", "tokens"]),
+    (
+        "Fleet",
+        &[
+            "agents",
+            "configs",
+            "packages",
+            "connections",
+            "assignments",
+            "labels",
+            "views",
+            "tokens",
+            "certificates",
+        ],
+    ),
     (
         "Hosts",
         &[
@@ -14,9 +27,12 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "services",
             "projects",
             "deployments",
+            "domains",
+            "ingress",
             "secrets",
             "registries",
             "hosts",
+            "mesh",
             "agent",
         ],
     ),

@@ -1,11 +1,15 @@
 //! The commands about hosts and what runs on them. Reading order: [`sources`] (Compose files of this machine),
 //! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
 
+mod availability;
 mod deploy;
 mod deployments;
+mod domains;
 mod hosts;
+mod ingress;
 mod join;
 mod logs;
+mod mesh;
 mod projects;
 mod registries;
 mod scale;
@@ -20,8 +24,11 @@ use api::Client;
 
 pub(crate) use deploy::{deploy, diff};
 pub(crate) use deployments::deployments;
+pub(crate) use domains::domains;
 pub(crate) use hosts::hosts;
+pub(crate) use ingress::ingress;
 pub(crate) use logs::logs;
+pub(crate) use mesh::mesh;
 pub(crate) use projects::projects;
 pub(crate) use registries::registries;
 pub(crate) use secrets::{read_secret, secrets};
@@ -84,7 +91,7 @@ fn page(lines: &[(&str, String)]) -> String {
 }
 
 /// Bytes for people.
-fn bytes(count: u64) -> String {
+pub(super) fn bytes(count: u64) -> String {
     const STEPS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match STEPS.iter().find(|(_, size)| count >= *size) {
         Some((unit, size)) => {
