@@ -137,14 +137,14 @@ export const serviceCases = [
     await page.getByRole('button', { name: 'Scale' }).click();
     await page.getByRole('spinbutton', { name: 'Replicas' }).fill('4');
     await page.getByText('2 replicas are started').waitFor();
-    server.host('eu-1').update({ stalled: true });
+    for (const host of server.hosts) host.update({ stalled: true });
     await page.getByRole('button', { name: 'Scale to 4 replicas' }).click();
     await page.getByText('waiting for').waitFor();
     await page.getByRole('button', { name: 'Abort' }).click();
     await page.getByText('worker: release 1 → 2, back to release 1').waitFor();
     await page.getByRole('button', { name: 'Abort and roll back 1 service' }).click();
     await page.getByText(/abort.*admin|admin.*abort/).first().waitFor();
-    server.host('eu-1').update({ stalled: false });
+    for (const host of server.hosts) host.update({ stalled: false });
     await summary(page, /^Deployment 7 of shop failed and was rolled back/);
     await open(page, '/deployments?project=shop');
     await summary(page, '6 deployments of shop: none in progress, 2 rolled back.');

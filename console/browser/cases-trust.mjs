@@ -17,6 +17,8 @@ async function approval(page, server) {
   const agent = await server.addAgent({ n: 1, name: 'edge' });
   await server.addAgent({ n: 2, name: 'unknown' });
   await summary(page, '2 agents pending approval');
+  await open(page, '/');
+  await page.getByRole('link', { name: 'Review the queue' }).click();
   await press(page, 'Approve edge');
   await look(page, 'the approval dialog');
   assert.deepEqual(agent.state.files, {});

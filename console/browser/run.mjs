@@ -31,11 +31,8 @@ import { startMachine } from './machine.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
-  offerCases,
-  trustCases,
-  domainCases,
-  meshCases,
+  lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
+  configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

@@ -12,7 +12,8 @@ const digest = (text, encoding) => createHash('sha256').update(text).digest(enco
 function facts({ name, os, engine, diskFree }) {
   const docker = { version: engine, api_min: '1.24', api_max: '1.51', api: '1.51', storage_driver: 'overlay2', firewall_backend: 'iptables', cgroup_version: '2', live_restore: true, root_dir: '/var/lib/docker', host_access: true };
   const disk = [{ mount: '/var/lib/docker', total_bytes: 160 * GIB, free_bytes: diskFree, fs: 'ext4' }];
-  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, wg: { mode: 'userspace' }, ingress: true, docker: engine ? docker : undefined };
+  const network = { public_ips: [`192.0.2.${name.replace(/\D/g, '') || 100}`], wg: { mode: 'userspace' }, ingress: true };
+  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, ...network, docker: engine ? docker : undefined };
 }
 
 const identity = ({ name }) => ({ machine_id: `machine-${name}`, instance_id: `instance-${name}`, wg_public_key: digest(name, 'base64') });

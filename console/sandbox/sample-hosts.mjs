@@ -57,7 +57,7 @@ export async function seedHosts(sandbox) {
   const edge = await sandbox.addHost({ name: 'edge-7', os: 'Ubuntu 24.04.3 LTS', engine: '28.5.2', cpu: 0.05 });
   await deploy(sandbox, 'meter', METER, 'First version');
   edge.log('warn', 'agent', 'no response from the server for 45 s');
-  await sandbox.api('PATCH', '/hosts/edge-7', { mode: 'cordoned' });
+  await sandbox.api('PATCH', '/hosts/edge-7', { mode: 'cordoned', labels: { ingress: 'false' } });
 
   const first = await sandbox.addHost({ name: 'eu-1' });
   const second = await sandbox.addHost({ name: 'eu-2', cpu: 0.87, memoryFree: GIB, diskFree: GIB / 2 });

@@ -33,13 +33,14 @@
     return {
       width,
       height: HEIGHT,
+      padding: [8, 16, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: 'usage' } },
       scales: { x: { range }, y: { range: [0, peak * 1.1 || 1] } },
       series: [{}, { stroke: accentColor, fill: outlineColor, width: 1.5, points: { show: series[0].length < 3 } }],
       axes: [
         { ...axis, size: 24, values: (_, ticks) => ticks.map(time) },
-        { ...axis, size: 64, space: 24, values: (_, ticks) => ticks.map(format), ...(binary && { incrs: POWERS_OF_TWO }) },
+        { ...axis, size: binary ? 68 : 44, space: 24, values: (_, ticks) => ticks.map(format), ...(binary && { incrs: POWERS_OF_TWO }) },
       ],
       hooks: { setCursor: [(plot) => (hovered = plot.cursor.idx ?? null)] },
     };

@@ -30,6 +30,7 @@ export function objectHref(object: string): string | null {
   if (kind === 'assignment') return `/assignments/${encodeURIComponent(id)}`;
   if (kind === 'host') return hostHref({ name: id });
   if (kind === 'agent') return `/agents/${encodeURIComponent(id)}`;
+  if (kind === 'domain') return '/domains';
   if (kind === 'join-token') return '/hosts/add';
   return kind === 'user' || kind === 'api-token' ? '/settings' : null;
 }
@@ -45,6 +46,12 @@ const DONE: Record<string, string> = {
   'secret.remove': 'removed', 'secret.set': 'set', 'service.remove': 'removed', 'service.rollback': 'rolled back', 'service.scale': 'scaled', 'session.begin': 'signed in', 'session.end': 'signed out',
   'token.create': 'created', 'token.revoke': 'revoked', 'user.change': 'changed', 'user.change-password': 'changed the password of', 'user.create': 'added', 'user.delete': 'deleted',
   'user.reset-login': 'reset the login of', 'view.create': 'saved', 'view.delete': 'deleted',
+  'agent.approve': 'approved', 'agent.reject': 'rejected', 'agent.revoke': 'revoked', 'agent.reset': 'reset', 'agent.rotate': 'rotated the credential of',
+  'agent.issue': 'issued a credential to', 'agent.restart': 'restarted', 'agent.send': 'sent a message to', 'trust.update': 'updated', 'token.rotate': 'rotated',
+  'connection.set': 'saved', 'connection.delete': 'deleted', 'package.upload': 'uploaded', 'package.delete': 'deleted',
+  'host.drain': 'drained', 'host.undrain': 'undrained', 'host.failover': 'failed over', 'host.fence': 'fenced', 'host.return': 'recorded the return of',
+  'host.mesh': 'changed the mesh settings of', 'domain.add': 'added', 'domain.remove': 'removed', 'domain.retry': 'retried the certificate of', 'ingress.change': 'changed',
+  'ingress-certificate.issue': 'obtained', 'ingress-certificate.upload': 'uploaded', 'ingress-certificate.remove': 'deleted',
 };
 
 /** What a filter can be, with the words that it is known by. */

@@ -8,6 +8,7 @@
   import ConnectGuide from '../components/ConnectGuide.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import PendingApprovals from '../components/PendingApprovals.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
@@ -56,6 +57,7 @@
       <PageTitle title="Overview" summary={fleetSentence(seen.agents)} />
       {#if seen.config}<p>{configSentence(seen.config)}</p>{/if}
     </header>
+    <PendingApprovals />
     <div class="parts">
       <div class="column">
         <Section title="Agents by connection">
