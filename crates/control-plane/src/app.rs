@@ -70,6 +70,7 @@ impl App {
         let hub = Arc::new(Hub::new(store.server_epoch().0));
         let settings = fleet::Settings {
             terminates_tls: certificates.is_some(),
+            server_ca: certificates.as_ref().and_then(|source| source.authority_pem()).unwrap_or_default(),
             max_agents: config.max_agents,
             max_message: config.max_message,
             trusted_proxies: config.trusted_proxies.clone(),
@@ -77,6 +78,9 @@ impl App {
             agent_expiry: config.agent_expiry,
             rollout_patience: config.rollout_patience,
             blobs: server_base::blobs::files::FileBlobs::open(&config.data_dir),
+            server_ca: std::fs::read_to_string(config.ca_file())
+                .ok()
+                .filter(|_| config.tls == TlsChoice::Own),
             public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;
