@@ -70,7 +70,6 @@ impl App {
         let hub = Arc::new(Hub::new(store.server_epoch().0));
         let settings = fleet::Settings {
             terminates_tls: certificates.is_some(),
-            server_ca: certificates.as_ref().and_then(|source| source.authority_pem()).unwrap_or_default(),
             max_agents: config.max_agents,
             max_message: config.max_message,
             trusted_proxies: config.trusted_proxies.clone(),

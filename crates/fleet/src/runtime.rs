@@ -39,8 +39,6 @@ const CLOSE_AGENTS: Duration = Duration::from_secs(4);
 pub struct Settings {
     /// Whether the OpAMP listener itself uses TLS.
     pub terminates_tls: bool,
-    /// The built-in server CA as PEM; empty if the server does not use it.
-    pub server_ca: String,
     /// Maximum number of stored agents.
     pub max_agents: Option<u64>,
     /// Maximum size of an OpAMP message in bytes.
@@ -87,8 +85,7 @@ impl Runtime {
         }
         let counts = store.agent_counts().await?;
         let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
-        let trust =
-            Trust::load(store.clone(), sealer.clone(), settings.terminates_tls, &settings.server_ca).await?;
+        let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
         let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), &settings).await?);
         let endpoint = Endpoint {
             store: store.clone(),

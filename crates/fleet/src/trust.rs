@@ -31,10 +31,10 @@ struct Settings {
 }
 
 impl Settings {
-    async fn load(store: &Store, sealer: &Sealer, server_ca: &str) -> Result<Arc<Self>, StoreError> {
+    async fn load(store: &Store, sealer: &Sealer) -> Result<Arc<Self>, StoreError> {
         let policy = store.trust_policy().await?;
         let bootstrap = BootstrapCas::parse(&policy.bootstrap_ca);
-        Ok(Arc::new(Self { policy, bootstrap, issuer: Issuer::load(store, sealer, server_ca).await? }))
+        Ok(Arc::new(Self { policy, bootstrap, issuer: Issuer::load(store, sealer).await? }))
     }
 }
 
@@ -45,7 +45,6 @@ pub(crate) struct Trust {
     sealer: Sealer,
     /// Whether this server terminates TLS, and so sees client certificates.
     tls: bool,
-    server_ca: String,
     settings: ArcSwap<Settings>,
     /// Held from a commit until live sessions reflect it, so that they see changes in commit order.
     changing: tokio::sync::Mutex<()>,
@@ -58,18 +57,12 @@ pub(crate) struct Trust {
 
 impl Trust {
     /// Loads the policy and the client CAs.
-    pub(crate) async fn load(
-        store: Store,
-        sealer: Sealer,
-        tls: bool,
-        server_ca: &str,
-    ) -> Result<Self, StoreError> {
+    pub(crate) async fn load(store: Store, sealer: Sealer, tls: bool) -> Result<Self, StoreError> {
         Ok(Self {
-            settings: ArcSwap::new(Settings::load(&store, &sealer, server_ca).await?),
+            settings: ArcSwap::new(Settings::load(&store, &sealer).await?),
             store,
             sealer,
             tls,
-            server_ca: server_ca.to_owned(),
             changing: tokio::sync::Mutex::default(),
             generation: AtomicU64::new(0),
             queue: Queue::default(),
@@ -84,7 +77,7 @@ impl Trust {
     }
 
     async fn reload(&self) -> Result<(), StoreError> {
-        self.settings.store(Settings::load(&self.store, &self.sealer, &self.server_ca).await?);
+        self.settings.store(Settings::load(&self.store, &self.sealer).await?);
         self.generation.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }

@@ -30,7 +30,7 @@ func (a *agent) accept(offer *pb.OpAMPConnectionSettings) {
 		}
 	}
 	a.certificates = nil
-	if offered := offer.Certificate; offered != nil {
+	if offered := offer.Certificate; len(offered.GetCert()) > 0 {
 		key := offered.PrivateKey
 		if len(key) == 0 {
 			key, a.csr = a.key, nil

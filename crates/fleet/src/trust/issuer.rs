@@ -37,17 +37,15 @@ pub(super) enum IssueError {
 #[derive(Debug)]
 pub(super) struct Issuer {
     sealer: Sealer,
-    /// Each CA's id and `ca_cert`. The server's CA follows the signing CA there, because the OpAMP Supervisor makes
-    /// `ca_cert` its only trust root and could not reconnect otherwise.
+    /// Ids and PEM, which all offers share.
     certificates: Vec<(i64, Bytes)>,
     signer: Option<(ClientCa, ClientAuthority)>,
 }
 
 impl Issuer {
-    pub(super) async fn load(store: &Store, sealer: &Sealer, server_ca: &str) -> Result<Self, StoreError> {
+    pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
         let all = store.client_cas().await?;
-        let certificates =
-            all.iter().map(|ca| (ca.id, (ca.certificate.clone() + server_ca).into())).collect();
+        let certificates = all.iter().map(|ca| (ca.id, ca.certificate.clone().into())).collect();
         let mut signer = None;
         if let Some(ca) = all.into_iter().next() {
             let name = ClientCa::key_name(ca.id);

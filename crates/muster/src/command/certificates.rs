@@ -84,7 +84,7 @@ async fn decide(
     if asks {
         if action == "reset" {
             output::warning(
-                "an agent with its own credential may stay offline until you delete that credential on its host",
+                "an agent with its own credential may stay offline until it is restarted on its host",
             );
         }
         let preview = client.decide_trust(&decision).await?;

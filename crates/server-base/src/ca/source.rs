@@ -103,14 +103,6 @@ impl CertificateSource {
         }
     }
 
-    /// The built-in CA's certificate; `None` for a certificate in files.
-    pub fn authority_pem(&self) -> Option<String> {
-        match &self.origin {
-            Origin::Own { authority, .. } => Some(authority.certificate_pem().to_owned()),
-            Origin::Files { .. } => None,
-        }
-    }
-
     /// When the certificate in use ends, in seconds since 1970.
     pub fn ends(&self) -> Option<i64> {
         let current = self.current.0.load();
