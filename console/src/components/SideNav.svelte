@@ -21,12 +21,17 @@
       { href: '/agents', label: 'Agents', pages: ['agents', 'agent'] },
       { href: '/configs', label: 'Configurations', pages: ['configs', 'config', 'edit', 'revision', 'new-config'] },
       { href: '/assignments', label: 'Assignments', pages: ['assignments', 'assignment', 'new-assignment'] },
+      { href: '/packages', label: 'Packages', pages: ['packages', 'package'] },
+      { href: '/connections', label: 'Connection settings', pages: ['connections', 'connection'] },
+      { href: '/certificates', label: 'Certificates', pages: ['certificates'] },
       { href: '/connect', label: 'Connect', pages: ['connect'] },
     ],
     Hosts: [
       { href: '/hosts', label: 'Hosts', pages: ['hosts', 'host', 'add-host'] },
       { href: '/services', label: 'Services', pages: ['services', 'service', 'project', 'deploy', 'logs'] },
       { href: '/deployments', label: 'Deployments', pages: ['deployments', 'deployment'] },
+      { href: '/domains', label: 'Domains', pages: ['domains'] },
+      { href: '/mesh', label: 'Mesh', pages: ['mesh'] },
     ],
     Administration: [
       { href: '/activity', label: 'Audit log', pages: ['activity'] },

@@ -64,6 +64,8 @@ const HOST: Record<string, Mark> = {
   offline: { word: 'offline', shape: 'ring', tone: 'bad', means: 'not connected; its containers are left running' },
   joining: { word: 'joining', shape: 'arrow', tone: 'info', means: 'has joined and not connected yet' },
   cordoned: { word: 'cordoned', shape: 'barred', tone: 'warn', means: 'keeps its replicas and accepts no new ones' },
+  draining: { word: 'draining', shape: 'arrow', tone: 'warn', means: 'its replicas move to other hosts' },
+  maintenance: { word: 'maintenance', shape: 'barred', tone: 'warn', means: 'drained; replicas that cannot move are stopped' },
   adopting: { word: 'adopting', shape: 'half', tone: 'warn', means: 'container removal is on hold after a server restore, until confirmed' },
 };
 
@@ -76,6 +78,7 @@ const REPLICA: Record<string, Mark> = {
   stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'exited or being removed' },
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'crash-looping or could not be created' },
   stranded: { word: 'stranded', shape: 'diamond', tone: 'warn', means: 'state unknown: its host or container engine is unreachable' },
+  replaced: { word: 'replaced', shape: 'dash', tone: 'idle', means: 'on an offline host, with a replacement elsewhere' },
 };
 
 const SERVICE: Record<string, Mark> = {
@@ -103,9 +106,37 @@ const DEPLOYED: Record<string, Mark> = {
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'failed to reach its desired state' },
 };
 
+const TRUST: Record<string, Mark> = {
+  pending: { word: 'pending', shape: 'diamond', tone: 'warn', means: 'waiting for approval' },
+  approved: { word: 'approved', shape: 'check', tone: 'ok', means: 'receives what is assigned to it' },
+  rejected: { word: 'rejected', shape: 'barred', tone: 'idle', means: 'refused by an operator' },
+  revoked: { word: 'revoked', shape: 'cross', tone: 'bad', means: 'its credentials are no longer accepted' },
+};
+
+const CERTIFICATE: Record<string, Mark> = {
+  off: { word: 'off', shape: 'dash', tone: 'idle', means: 'served over plain HTTP' },
+  pending: { word: 'pending', shape: 'arrow', tone: 'info', means: 'being ordered' },
+  valid: { word: 'valid', shape: 'check', tone: 'ok', means: 'served over HTTPS' },
+  renewing: { word: 'renewing', shape: 'arrow', tone: 'info', means: 'still valid, and due for renewal' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'could not be issued' },
+  expired: { word: 'expired', shape: 'cross', tone: 'bad', means: 'clients reject it' },
+};
+
+const MESH: Record<string, Mark> = {
+  healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'reaches its peers' },
+  up: { word: 'up', shape: 'check', tone: 'ok', means: 'the peer responds' },
+  connecting: { word: 'connecting', shape: 'arrow', tone: 'info', means: 'waiting for a handshake' },
+  degraded: { word: 'degraded', shape: 'half', tone: 'warn', means: 'some traffic does not get through' },
+  down: { word: 'down', shape: 'cross', tone: 'bad', means: 'the peer does not respond' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'the mesh does not work on this host' },
+  offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'the host is not connected' },
+  standalone: { word: 'standalone', shape: 'dash', tone: 'idle', means: 'there is no other host' },
+  unsupported: { word: 'unsupported', shape: 'barred', tone: 'warn', means: 'the host agent is too old for the mesh' },
+};
+
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED,
+  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);
