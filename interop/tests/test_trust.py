@@ -30,6 +30,8 @@ class Fleet:
         self.server.api("POST", "/api/v1/configs", {"name": "all", "files": [{"name": "a.yaml", "body": CONFIG}]})
         self.env = {"MUSTER_URL": self.server.ready["console"], "MUSTER_TOKEN": self.server.token,
                     "MUSTER_FINGERPRINT": self.server.api("GET", "/api/v1/overview")["ca_fingerprint"], "XDG_CONFIG_HOME": str(world.folder)}
+        if not policy:
+            return
         self.cli("certificates", "policy", *policy)
         # Otherwise an offered credential sets the polling interval to 30 seconds.
         self.cli("connections", "set", "quick", "--heartbeat", "1s")

@@ -113,7 +113,7 @@ impl Agent {
 
     /// The same agent with only the offered certificate, or else the offered token.
     fn with(&self, offer: &OpAmpConnectionSettings) -> Self {
-        let Some(offered) = &offer.certificate else {
+        let Some(offered) = offer.certificate.as_ref().filter(|offered| !offered.cert.is_empty()) else {
             let headers = &offer.headers.as_ref().unwrap().headers;
             return Self { authorization: Some(headers[0].value.clone()), ..self.clone() };
         };
