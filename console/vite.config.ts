@@ -11,6 +11,17 @@ export default defineConfig(({ mode }) => ({
     target: ['chrome123', 'firefox121', 'safari17.5'],
     assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
+    rolldownOptions: {
+      output: {
+        // Without groups, a page needs dozens of tiny files. The editor and the charts are large, so they stay separate.
+        codeSplitting: {
+          groups: [
+            { name: 'app', tags: ['$initial'], priority: 1 },
+            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart))/i, minShareCount: 2 },
+          ],
+        },
+      },
+    },
   },
   // Component tests need Svelte's browser half although they run in Node.
   resolve: mode === 'test' ? { conditions: ['browser'] } : {},

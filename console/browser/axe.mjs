@@ -5,6 +5,8 @@ import { readFileSync } from 'node:fs';
 const source = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 export async function scan(page, where) {
+  // Pages load lazily, and every page has a heading.
+  await page.locator('h1').waitFor();
   // Evaluated through the debugger: a script tag would be refused by the content security policy.
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(source);
   const found = await page.evaluate(async () => {

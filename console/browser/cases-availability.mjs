@@ -35,6 +35,9 @@ async function drain(page, server) {
   await placement.getByText('Ineligible hosts').click();
   await placement.locator('details').getByText(refusals['eu-1']).waitFor();
   await open(page, '/hosts/eu-1');
+  await press(page, 'Stop remaining replicas');
+  await confirm(page, 'Stop replicas');
+  await page.getByText('cannot move (not running)').waitFor();
   await press(page, 'Undrain');
   await confirm(page, 'Undrain host');
   assert.equal((await server.api('GET', '/hosts/eu-1')).mode, 'normal');

@@ -1,11 +1,11 @@
 // A fleet of 100,000: the list stays small in the page however far one goes in it, and scrolls smoothly. Times are told,
 // not judged: what is slow on a busy machine says nothing.
 import assert from 'node:assert/strict';
-import { signedIn, uidOf } from './steps.mjs';
+import { FULL, signedIn, uidOf } from './steps.mjs';
 
 const CROWD = 100_000;
 const ROWS = 100;
-const PAGES = process.env.MUSTER_TEST_FULL ? 12 : 3;
+const PAGES = FULL ? 12 : 2;
 
 /** Answers lists out of a fleet that nobody has to hold in memory. */
 async function crowd(page, server) {

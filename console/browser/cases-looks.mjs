@@ -2,10 +2,10 @@
 // wider than its window.
 import { signInTo } from './chromium.mjs';
 import { arrange, fillCharts, SCREENS } from './screens.mjs';
-import { look, open, uidOf } from './steps.mjs';
+import { fitsWindow, FULL, look, open, uidOf } from './steps.mjs';
 
-/** Both themes and both layouts; the full suite adds the other combinations. */
-const LOOKS = [['light', 1440], ['dark', 360], ...(process.env.MUSTER_TEST_FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
+/** By default the first two share the axe scans, and every screen must fit a phone. The full suite scans every combination. */
+const LOOKS = [['light', 1440], ['dark', 360], ...(FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
 
 /** Opens the command twins: they are part of the screen. */
 async function unfold(page) {
@@ -28,17 +28,21 @@ async function scanVariants(page) {
   }
 }
 
-export const lookCases = LOOKS.map(([theme, width]) => [`axe finds nothing on any screen in ${theme} at ${width} px`, async (page, server) => {
+export const lookCases = LOOKS.map(([theme, width], turn) => [`screens pass axe and fit the window in ${theme} at ${width} px`, async (page, server) => {
   const found = await arrange(server, 4);
   await page.goto(server.url);
   await page.getByLabel('Username').waitFor();
   await look(page, 'sign-in');
   await signInTo(page, server, '/');
-  await scanVariants(page);
+  if (FULL || turn === 0) await scanVariants(page);
   await fillCharts(page);
-  for (const [name, go] of SCREENS) {
+  for (const [index, [name, go]] of SCREENS.entries()) {
+    const scanned = FULL || index % 2 === turn;
+    if (!scanned && width > 360) continue;
+    // Closes whatever the previous screen left open.
+    await open(page, '/blank');
     await go(page, found);
     await unfold(page);
-    await look(page, name);
+    await (scanned ? look : fitsWindow)(page, name);
   }
 }, { theme, width, refusals: [400, 422] }]);

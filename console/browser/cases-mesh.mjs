@@ -12,11 +12,11 @@ async function health(page, server) {
   await page.getByRole('table', { name: 'Mesh hosts' }).getByRole('link', { name: 'eu-2' }).click();
   await page.getByRole('region', { name: 'Links from eu-2' }).getByRole('row', { name: /^eu-1 down/ }).waitFor();
   await press(page, 'Edit settings');
-  await page.getByLabel('Endpoint').fill('203.0.113.7:51820');
+  await page.getByLabel('Endpoint').fill('203.0.113.7:5050');
   await page.getByLabel('MTU').fill('1380');
   await confirm(page, 'Save');
   await summary(page, 'MTU 1380');
-  await until('the peer to get the endpoint', () => first.state.desired.peers[0].endpoints.includes('203.0.113.7:51820'));
+  await until('the peer to get the endpoint', () => first.state.desired.peers[0].endpoints.includes('203.0.113.7:5050'));
 }
 
 export const meshCases = [['mesh: a broken link appears live, and an endpoint override reaches the peer', health, { empty: true }]];

@@ -27,7 +27,7 @@ async function menu(page, server) {
   await button.and(page.locator(':focus')).waitFor();
   assert.equal(new URL(page.url()).pathname, '/hosts/add');
   await button.click();
-  await navOf(page).getByRole('link', { name: 'Settings' }).click();
+  await navOf(page).getByRole('link', { name: 'Settings', exact: true }).click();
   await page.waitForURL('**/settings');
   await navOf(page).waitFor({ state: 'hidden' });
 }

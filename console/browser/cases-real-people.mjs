@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { TIMEOUT_MS } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
-import { look, open, summary } from './steps.mjs';
+import { FULL, look, open, summary } from './steps.mjs';
 
 const stamp = () => Date.now().toString(36);
 const REFUSALS = { refusals: [401] };
@@ -146,10 +146,13 @@ async function activity(page, server) {
 }
 
 export const realPeopleCases = [
-  ['agents are labelled, found by the label, and unlabelled', labels, REFUSALS],
-  ['a view is saved, opened and deleted', savedViews, REFUSALS],
   ['a user is made, signs in as a viewer, is changed and deleted', users, REFUSALS],
   ['an API token opens the API until it is revoked', apiTokens, REFUSALS],
   ['an enrolment token is made, listed and revoked', enrolmentTokens, REFUSALS],
-  ['the activity is filtered and exported', activity, REFUSALS],
+  // These repeat tasks from cases-agents.mjs and cases-access.mjs.
+  ...(FULL ? [
+    ['agents are labelled, found by the label, and unlabelled', labels, REFUSALS],
+    ['a view is saved, opened and deleted', savedViews, REFUSALS],
+    ['the activity is filtered and exported', activity, REFUSALS],
+  ] : []),
 ];

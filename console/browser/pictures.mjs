@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { uidOf } from '../sandbox/agent.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
-import { openBrowser, openPage, signIn } from './chromium.mjs';
+import { openBrowser, openPage, signIn, signInTo } from './chromium.mjs';
 import { arrange, fillCharts, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
@@ -14,29 +14,32 @@ const SIZES = [[1440, 900], [768, 1024], [360, 740]];
 /** What the guide and the README show: screen, theme, width, height. */
 const CHOSEN = [
   ['overview', 'light', 1280, 800], ['agents', 'light', 1280, 800], ['agents', 'dark', 1280, 800], ['agent-drifted', 'light', 1280, 1100], ['configuration', 'light', 1280, 800],
-  ['edit', 'light', 1280, 800], ['assign', 'light', 1280, 800], ['rollout', 'light', 1280, 800], ['rollout', 'dark', 360, 740], ['hosts', 'light', 1280, 520], ['host-add', 'light', 1280, 720], ['host-in-need', 'light', 1280, 1000],
-  ['services', 'light', 1280, 640], ['service', 'light', 1280, 900], ['service-deploy', 'light', 1280, 720], ['service-logs', 'dark', 1280, 720],
+  ['edit', 'light', 1280, 800], ['assign', 'light', 1280, 800], ['rollout', 'light', 1280, 800], ['rollout', 'dark', 360, 740], ['hosts', 'light', 1280, 680], ['host-in-need', 'light', 1280, 1000],
+  ['services', 'light', 1280, 640], ['service', 'light', 1280, 1000], ['service-deploy', 'light', 1280, 720], ['service-logs', 'dark', 1280, 720],
   ['package', 'light', 1280, 680], ['certificates', 'light', 1280, 840], ['domains', 'light', 1280, 740], ['mesh', 'light', 1280, 680],
-  ['activity', 'light', 1280, 800], ['settings', 'light', 1280, 800],
+  ['activity', 'light', 1280, 800], ['settings', 'light', 1280, 800], ['host-add', 'light', 1280, 720],
 ];
 
-/** A signed-in page on a fleet of its own, for whatever `use` does with it. */
-async function signedIn(browser, options, use) {
+/** Runs `use` on a sandbox with the sample data. */
+async function withSample(use) {
   const sandbox = await Sandbox.sample();
-  // The agent with markup in its name is only there for tests.
-  await sandbox.disconnectAgent(8);
-  await sandbox.api('DELETE', `/agents/${uidOf(8)}`);
-  const found = await arrange(sandbox, 28);
-  const page = await openPage(browser, options);
   try {
-    await signIn(page, sandbox);
-    await page.getByText('live', { exact: true }).waitFor();
-    await fillCharts(page);
-    await use(page, found);
+    // The agent with markup in its name is only there for tests.
+    await sandbox.disconnectAgent(8);
+    await sandbox.api('DELETE', `/agents/${uidOf(8)}`);
+    await use(await arrange(sandbox, 28));
   } finally {
-    await page.context().close();
     await sandbox.close();
   }
+}
+
+/** Runs `use` on a signed-in page. */
+async function withPage(browser, { sandbox }, options, use) {
+  const page = await openPage(browser, options);
+  await signInTo(page, sandbox, '/blank');
+  await fillCharts(page);
+  await use(page);
+  await page.context().close();
 }
 
 /** Goes to a screen and gives its picture. */
@@ -44,6 +47,8 @@ async function picture(page, world, [name, go], options) {
   try {
     await go(page, world);
     await page.mouse.move(0, 0);
+    // Let secondary panels load.
+    await page.waitForTimeout(500);
     return await page.screenshot(options);
   } catch (error) {
     throw new Error(`no picture of ${name}`, { cause: error });
@@ -69,9 +74,9 @@ async function all(browser, out, words) {
   for (const size of SIZES) {
     for (const theme of ['light', 'dark']) {
       if (!words || 'sign-in first-run'.includes(words)) await first(browser, out, theme, size);
-      await signedIn(browser, { theme, width: size[0], height: size[1] }, async (page, world) => {
+      await withSample((world) => withPage(browser, world, { theme, width: size[0], height: size[1] }, async (page) => {
         for (const screen of screens) await picture(page, world, screen, { path: join(out, `${screen[0]}-${size[0]}-${theme}.png`), fullPage: screen[2]?.whole ?? false });
-      });
+      }));
     }
   }
 }
@@ -92,12 +97,12 @@ async function smaller(browser, png) {
   return Buffer.from(url.slice(url.indexOf(',') + 1), 'base64');
 }
 
-async function guide(browser) {
+async function guide(browser, world) {
   mkdirSync(GUIDE, { recursive: true });
   for (const [name, theme, width, height] of CHOSEN) {
     const screen = SCREENS.find(([one]) => one === name);
     const file = [name, theme === 'dark' ? 'dark' : '', width < 400 ? 'phone' : ''].filter(Boolean).join('-');
-    await signedIn(browser, { theme, width, height, scale: 1.5 }, async (page, world) => {
+    await withPage(browser, world, { theme, width, height, scale: 1.5 }, async (page) => {
       writeFileSync(join(GUIDE, `${file}.webp`), await smaller(browser, await picture(page, world, screen)));
     });
   }
@@ -108,7 +113,7 @@ mkdirSync(out, { recursive: true });
 const browser = await openBrowser();
 try {
   if (words !== 'guide') await all(browser, out, words);
-  if (!words || words === 'guide') await guide(browser);
+  if (!words || words === 'guide') await withSample((world) => guide(browser, world));
 } finally {
   await browser.close();
 }

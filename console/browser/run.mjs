@@ -28,6 +28,7 @@ import { trustCases } from './cases-trust.mjs';
 import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
 import { startMachine } from './machine.mjs';
+import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
@@ -43,6 +44,8 @@ const results = [];
 function collectErrors(page, refusals = []) {
   const errors = [];
   const expected = [401, ...refusals].map((what) => (typeof what === 'number' ? `status of ${what}` : what));
+  // A live refresh can race with the deletion of what the page shows.
+  page.on('request', (request) => request.method() === 'DELETE' && expected.push('status of 404'));
   page.on('pageerror', (error) => errors.push(`uncaught: ${error.message}`));
   page.on('console', (message) => {
     if (message.type() === 'error' && !expected.some((text) => message.text().includes(text))) errors.push(`${message.text()} (${message.location().url})`);
@@ -78,7 +81,8 @@ async function runInOrder(browser, cases, server) {
 async function runOnDevServer(browser) {
   const dev = await startDev(BINARY);
   const proxy = process.env.CONSOLE_DIST ? await startProxy(() => dev) : null;
-  await runInOrder(browser, [...demoCases, ...demoHostCases, ...realCases, ...realPeopleCases], { ...dev, url: (proxy ?? dev).url });
+  // `make test` runs realCases separately, with an agent on opamp-go.
+  await runInOrder(browser, [...demoCases, ...demoHostCases, ...(FULL ? realCases : []), ...realPeopleCases], { ...dev, url: (proxy ?? dev).url });
   proxy?.close();
 }
 

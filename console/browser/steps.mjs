@@ -8,6 +8,9 @@ import { signInTo } from './chromium.mjs';
 export { uidOf };
 export const rowOf = (page, n) => page.locator(`tr[data-key="${uidOf(n)}"]`);
 
+/** Whether to run the repeats too, as `make test-full` does. */
+export const FULL = process.env.MUSTER_TEST_FULL === '1';
+
 /** What the browser logs while the server restarts. */
 export const RESTART_ERRORS = [502, 503, 'net::ERR_'];
 
@@ -73,6 +76,10 @@ export async function write(page, text) {
 /** axe, and no scrolling sideways. */
 export async function look(page, where) {
   await scan(page, where);
+  await fitsWindow(page, where);
+}
+
+export async function fitsWindow(page, where) {
   const over = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
   assert.equal(over, 0, `${where} is ${over} px wider than the window`);
 }

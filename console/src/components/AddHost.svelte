@@ -62,7 +62,7 @@
   <HostSteps token={made.id} onjoined={() => (used = true)} />
   <p><button type="button" class="button" onclick={() => ((made = null), (used = false), (name = ''), (inPlaceOf = ''))}>Add another host</button></p>
 {:else}
-  <p class="muted">Add a Linux machine with Docker 20.10 or newer by running one command. The host agent connects outbound and needs no inbound port.</p>
+  <p class="muted">Add a Linux machine with Docker 20.10 or newer by running one command. The host agent connects outbound to this server. The mesh between hosts uses UDP port 5050.</p>
   <form class="fields" onsubmit={make}>
     {#if known.length > 0}
       <label>Join as

@@ -18,9 +18,11 @@
 {/if}
 
 {#if asking === 'drain'}
-  <ConfirmDialog title="Drain {host.name}?" action="Drain host" danger={stop} command="muster hosts drain {shellQuote(host.name)}{stop ? ' --stop' : ''}" act={() => availability.drain(host.id, stop).then(ondone)} {onclose}>
+  <ConfirmDialog
+    title="{stop ? 'Stop replicas on' : 'Drain'} {host.name}?" action={stop ? 'Stop replicas' : 'Drain host'} danger={stop}
+    command="muster hosts drain {shellQuote(host.name)}{stop ? ' --stop' : ''}" act={() => availability.drain(host.id, stop).then(ondone)} {onclose}>
     <DrainPlan host={host.id} />
-    <div class="form"><label><input type="checkbox" bind:checked={stop} /> Stop replicas that cannot move, for maintenance</label></div>
+    <p>{stop ? 'These replicas stay stopped until you undrain the host. The drain must be complete first.' : 'Replicas that cannot move keep running. You can stop them afterwards.'}</p>
   </ConfirmDialog>
 {:else if asking === 'undrain'}
   <ConfirmDialog title="Undrain {host.name}?" action="Undrain host" command="muster hosts undrain {shellQuote(host.name)}" act={() => availability.undrain(host.id).then(ondone)} {onclose}>
