@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { uidOf } from '../sandbox/agent.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
 import { openBrowser, openPage, signIn } from './chromium.mjs';
-import { arrange, SCREENS } from './screens.mjs';
+import { arrange, fillCharts, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
 const SIZES = [[1440, 900], [768, 1024], [360, 740]];
@@ -16,6 +16,7 @@ const CHOSEN = [
   ['overview', 'light', 1280, 800], ['agents', 'light', 1280, 800], ['agents', 'dark', 1280, 800], ['agent-drifted', 'light', 1280, 1100], ['configuration', 'light', 1280, 800],
   ['edit', 'light', 1280, 800], ['assign', 'light', 1280, 800], ['rollout', 'light', 1280, 800], ['rollout', 'dark', 360, 740], ['hosts', 'light', 1280, 520], ['host-add', 'light', 1280, 720], ['host-in-need', 'light', 1280, 1000],
   ['services', 'light', 1280, 640], ['service', 'light', 1280, 900], ['service-deploy', 'light', 1280, 720], ['service-logs', 'dark', 1280, 720],
+  ['package', 'light', 1280, 680], ['certificates', 'light', 1280, 840], ['domains', 'light', 1280, 740], ['mesh', 'light', 1280, 680],
   ['activity', 'light', 1280, 800], ['settings', 'light', 1280, 800],
 ];
 
@@ -30,6 +31,7 @@ async function signedIn(browser, options, use) {
   try {
     await signIn(page, sandbox);
     await page.getByText('live', { exact: true }).waitFor();
+    await fillCharts(page);
     await use(page, found);
   } finally {
     await page.context().close();

@@ -8,25 +8,31 @@ import { BINARY } from '../sandbox/server.mjs';
 import { accessCases } from './cases-access.mjs';
 import { agentCases } from './cases-agents.mjs';
 import { assignmentCases } from './cases-assignments.mjs';
+import { availabilityCases } from './cases-availability.mjs';
 import { configCases } from './cases-configs.mjs';
 import { consoleCases } from './cases-console.mjs';
 import { crowdCases } from './cases-crowd.mjs';
 import { demoHostCases } from './cases-demo-hosts.mjs';
 import { demoCases } from './cases-demo.mjs';
+import { domainCases } from './cases-domains.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
+import { meshCases } from './cases-mesh.mjs';
 import { navigationCases } from './cases-navigation.mjs';
+import { offerCases } from './cases-offers.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
 import { serviceCases } from './cases-services.mjs';
+import { trustCases } from './cases-trust.mjs';
 import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
 import { startMachine } from './machine.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, crowdCases, assignmentCases, serviceCases, configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
+  lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
+  configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

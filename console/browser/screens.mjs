@@ -1,8 +1,9 @@
 // Every screen of the console, each brought into a state worth looking at: what is photographed by pictures.mjs and
 // scanned by the tests. A new page gets a row here, and with it pictures in all sizes and a look by axe.
-import { addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
+import { addDomains } from '../sandbox/sample-domains.mjs';
+import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
-import { open, rowOf, uidOf, write } from './steps.mjs';
+import { open, press, rowOf, uidOf, write } from './steps.mjs';
 
 /** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
 export async function arrange(sandbox, count) {
@@ -11,13 +12,24 @@ export async function arrange(sandbox, count) {
   onNthOffer(workers, count / 2, { error: 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use' });
   const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 }, 'operator');
   await sandbox.waitFor(`/assignments/${id}`, ({ state }) => state === 'paused');
+  await addOffers(sandbox);
   return { sandbox, paused: id };
+}
+
+/** An hour of samples for the charts; the server records only two a minute. */
+export function fillCharts(page) {
+  const points = Array.from({ length: 120 }, (_, n) => {
+    const load = 1 + Math.sin(n / 14) / 3 + Math.sin(n * 1.7) / 12;
+    return { at: Math.round(Date.now() / 1000) - (119 - n) * 30, cpu: load * 1.2, memory_bytes: (5 + n / 60) * 2 ** 30, requests: load * 240, errors: n > 104 ? load * 3 : 0 };
+  });
+  return page.route('**/usage', (route) => route.fulfill({ json: { interval_seconds: 30, points } }));
 }
 
 /** A file that says something else than what runs, and uses a variable. */
 const DEPLOYED = shopFile({ tag: '${TAG}', worker: false });
 
 const heading = (page, name) => page.getByRole('heading', { name }).first().waitFor();
+const charts = (page) => page.locator('canvas').nth(3).waitFor();
 const rows = (page) => page.locator('[data-row]').first().waitFor();
 
 async function agent(page, n) {
@@ -27,7 +39,7 @@ async function agent(page, n) {
 
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
-  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Hosts')), { whole: true }],
+  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Services')), { whole: true }],
   ['agents', async (page) => (await open(page, '/agents'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['agents-marked', async (page) => {
     await open(page, '/agents?selector=tier%3Dworker');
@@ -89,7 +101,7 @@ export const SCREENS = [
   ['hosts', async (page) => (await open(page, '/hosts'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No matching hosts').waitFor())],
   ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'History'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
-  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor()), { whole: true }],
+  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor(), await charts(page)), { whole: true }],
   ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no response from the server').waitFor()), { whole: true }],
   ['host-labels', async (page) => {
     await open(page, '/hosts/eu-1');
@@ -98,6 +110,7 @@ export const SCREENS = [
     await page.getByRole('dialog').getByText('muster hosts set eu-1 -l zone=b').waitFor();
   }],
   ['host-cordon', async (page) => (await open(page, '/hosts/edge-7'), await page.getByRole('button', { name: 'Cordon' }).click(), await page.getByRole('dialog').getByText('muster hosts set edge-7 --cordon').waitFor())],
+  ['host-drain', async (page) => (await open(page, '/hosts/eu-1'), await press(page, 'Drain'), await page.getByRole('dialog').getByText('shop/db-1').waitFor())],
   ['host-add', async (page, { sandbox }) => {
     await open(page, '/hosts/add');
     await page.getByLabel('Name').fill('eu-3');
@@ -108,7 +121,7 @@ export const SCREENS = [
   }, { whole: true }],
   ['services', async (page) => (await open(page, '/services'), await rows(page)), { whole: true }],
   ['services-none', async (page) => (await open(page, '/services?q=nothing-is-called-so'), await page.getByText('No matching services').waitFor())],
-  ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor()), { whole: true }],
+  ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor(), await charts(page)), { whole: true }],
   ['service-roll-back', async (page) => {
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Roll back to release 2' }).click();
@@ -153,6 +166,21 @@ export const SCREENS = [
     await page.getByText('HTTP/1.1" 502').first().waitFor();
     await page.getByLabel('Timestamps').check();
   }],
+  ['packages', async (page) => (await open(page, '/packages'), await page.getByText('linux/arm64').waitFor())],
+  ['package', async (page) => (await open(page, '/packages/otelcol'), await page.getByText('1 of 1 agent applied').waitFor())],
+  ['connections', async (page) => (await open(page, '/connections'), await page.getByText('/v1/logs').waitFor())],
+  ['connection', async (page) => (await open(page, '/connections/monitoring'), await page.getByText('1 of 1 agent applied').waitFor())],
+  ['connection-edit', async (page) => (await open(page, '/connections/monitoring'), await press(page, 'Edit'), await page.getByText('TLS, client certificate and proxy').first().click())],
+  ['certificates', async (page, { sandbox }) => {
+    await sandbox.api('PATCH', '/trust/policy', { require_approval: true, issue: 'token' });
+    await sandbox.api('POST', '/trust/rules', { name: 'gateways', origin: 'token', selector: 'service.name=otelcol-gateway' });
+    for (const n of [90, 91]) await sandbox.addAgent({ n, name: 'otelcol-store' });
+    await sandbox.waitFor('/trust', ({ pending, registered }) => pending === 2 && registered === 1);
+    await open(page, '/certificates');
+    for (const n of [91, 9]) await rowOf(page, n).waitFor();
+  }, { whole: true }],
+  ['domains', async (page, { sandbox }) => (await addDomains(sandbox), await open(page, '/domains'), await page.getByText('DNS points to').waitFor()), { whole: true }],
+  ['mesh', async (page) => (await open(page, '/mesh'), await heading(page, 'Links from')), { whole: true }],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

@@ -36,6 +36,7 @@ export interface Preview {
   overridden: number;
   batches: number;
   agents: PreviewAgent[];
+  missing_components?: { total: number; unchecked: number; agents: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { components: string[] })[] };
   total: number;
 }
 
@@ -48,6 +49,16 @@ export interface AssignedAgent {
   revision: number | null;
   error: string | null;
   released: boolean;
+}
+
+/** A package or connection assignment as it applies to one agent. */
+export interface AgentAssignment {
+  assignment: string;
+  config: string;
+  revision: number | null;
+  version: string | null;
+  state: string;
+  reason: string | null;
 }
 
 /** What agents that would be given the plan's revision are given now, the most frequent first, with the assignments that
@@ -81,6 +92,7 @@ export const assignments = {
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
   agents: (id: string, state: string): Promise<Page<AssignedAgent>> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
+  ofAgent: (uid: string): Promise<{ items: AgentAssignment[] }> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
   change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
   roll: (id: string, revision: number, batchPercent: number): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent }),
@@ -101,7 +113,7 @@ export function setCommand(id: string, { selector, priority, percent }: { select
 }
 
 /** Everybody is asked for by name, not by leaving something out. */
-const selectorFlag = (selector: string): string => (selector.trim() === '' ? '--all' : `--selector ${shellQuote(selector.trim())}`);
+export const selectorFlag = (selector: string): string => (selector.trim() === '' ? '--all' : `--selector ${shellQuote(selector.trim())}`);
 
 /** The command that makes the same assignment, or previews it. */
 export function planCommand(verb: 'create' | 'preview', plan: Plan): string {

@@ -8,6 +8,7 @@
   import ConnectGuide from '../components/ConnectGuide.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import PendingApprovals from '../components/PendingApprovals.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
@@ -56,6 +57,7 @@
       <PageTitle title="Overview" summary={fleetSentence(seen.agents)} />
       {#if seen.config}<p>{configSentence(seen.config)}</p>{/if}
     </header>
+    <PendingApprovals />
     <div class="parts">
       <div class="column">
         <Section title="Agents by connection">
@@ -79,7 +81,6 @@
             </ul>
           </Section>
         {/if}
-        {@render hosts()}
         <Section title="Active rollouts" aside={waiting.length > 0 ? number(waiting.length) : null}>
           {#each waiting as assignment (assignment.id)}<RolloutLine {assignment} />
           {:else}<p class="muted small">None. <a href="/assignments">All assignments</a></p>{/each}
@@ -94,6 +95,7 @@
         </Section>
       </div>
       <div class="column">
+        {@render hosts()}
         {#if seen.versions}<Section title="Versions"><VersionBars versions={seen.versions} /></Section>{/if}
         <Section title="Server"><KeyValues facts={server} /></Section>
       </div>
