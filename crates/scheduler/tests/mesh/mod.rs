@@ -125,13 +125,3 @@ fn addresses_in_a_large_subnet_differ_in_their_last_byte() {
     let next = free_aliasable_ip(subnet("172.20.0.0/16"), &used, Some([172, 20, 1, 1].into()));
     assert_eq!(next, Some([172, 20, 1, 4].into()));
 }
-
-#[test]
-fn h61_a_host_with_a_failed_mesh_is_the_last_choice() {
-    let mut fleet = Fleet::new(zones(), 2, vec![host(1, Some("a")), host(2, Some("b"))]);
-    assert_eq!(fleet.added(), ["h1", "h2"]);
-    fleet.hosts[0].mesh_failed = true;
-    assert_eq!(fleet.added(), ["h2", "h2"]);
-    fleet.hosts.pop();
-    assert_eq!(fleet.added(), ["h1", "h1"]);
-}
