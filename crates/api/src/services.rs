@@ -223,9 +223,9 @@ pub struct Replica {
     pub service: String,
     /// Its number within the service.
     pub number: u32,
-    /// `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed` or
-    /// `stranded`. A replica is stranded if its host is offline, has not connected since the server started,
-    /// or has no reachable engine; `reason` says which, and other fields keep their last known values.
+    /// `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed`,
+    /// `replaced` (by a copy on another host) or `stranded`. A replica is stranded if its host is offline, has not
+    /// connected since the server started, or has no reachable engine; other fields keep their last known values.
     pub state: String,
     /// Lifecycle phase: `starting`, `serving`, `draining` or `removing`.
     pub phase: String,

@@ -1,9 +1,6 @@
 //! The desired state of a host: everything that it should run, as one document (STATE-1). The control plane computes
 //! it, it travels whole (R26), the host keeps it encrypted and works towards it. It is the wire form and the input of
 //! `reconcile` at once. Fields are only ever added; what a reader does not know it ignores.
-//!
-//! Mesh peers, ingress routes for names, certificates and ACME have their places; hosts that do not know them yet leave
-//! them alone.
 
 mod ingress;
 mod net;

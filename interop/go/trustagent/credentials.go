@@ -1,3 +1,5 @@
+// The agent's keys, certificate requests and offered credentials.
+
 package main
 
 import (

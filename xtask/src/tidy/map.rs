@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_crate_is_drawn_with_its_floor_and_description() {
-        assert!(draw(&graph()).contains("\n3 store          Speaks SQL\n"), "{}", draw(&graph()));
+        assert!(draw(&graph()).contains("\n4 store          Speaks SQL\n"), "{}", draw(&graph()));
     }
 
     #[test]

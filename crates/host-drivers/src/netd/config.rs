@@ -1,5 +1,5 @@
-//! What netd serves: the part of a desired state that names and ports need, and nothing of its secrets. It replaces what
-//! was there (R60); nothing is merged.
+//! What netd serves: the part of a desired state that DNS, ports, the mesh and the ingress need, including their keys.
+//! It replaces what was there (R60); nothing is merged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

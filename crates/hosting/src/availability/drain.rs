@@ -9,7 +9,8 @@ use host_proto::message::ToAgent;
 use host_proto::{Frame, ToServer};
 use model::hosting::{Host, HostMode, ProjectWorld, Replica};
 use scheduler::mobility::{Pin, is_stoppable, pin};
-use scheduler::{HostView, place};
+use scheduler::place::matches_placement;
+use scheduler::{HostView, Presence, place};
 use store::StoreError;
 use tokio::sync::mpsc;
 
@@ -65,10 +66,12 @@ fn action(
     let staying = world.service_of(replica).zip(world.release_of(replica)).filter(|_| replica.stays());
     let Some((service, release)) = staying else { return ("move", None) };
     let placed = place(world, service, release, hosts, &[]);
+    let may_return = placed.soon
+        && hosts.iter().any(|it| it.presence == Presence::Awaited && matches_placement(release, it));
     match pin(world, replica, host) {
         Some(pin) if pin != Pin::Singleton => ("stay", Some(pin.to_string())),
         _ if hosts.len() == 1 => ("stay", Some("there is no other host".to_owned())),
-        _ if placed.host.is_none() && !placed.soon => ("stay", Some(placed.why_not())),
+        _ if placed.host.is_none() && !may_return => ("stay", Some(placed.why_not())),
         Some(pin) => ("restart", Some(pin.to_string())),
         None => ("move", None),
     }

@@ -57,7 +57,11 @@ fn a_certificate_that_cannot_be_used_names_its_flag() {
     let files = ["--tls-cert", "cert.pem", "--tls-key", "none.pem"];
     let output = place.run(&[&["server", "--data-dir", "data"], &listen[..], &files[..]].concat());
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output.stderr).starts_with("muster: --tls-cert: cert.pem"), "{}", text(&output.stderr));
+    assert!(
+        text(&output.stderr).starts_with("muster: --tls-cert: no PEM certificate chain in cert.pem"),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[test]

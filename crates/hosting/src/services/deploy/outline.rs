@@ -245,11 +245,13 @@ impl Outline {
             }
         }
         if used.len() > 1 {
-            let names = used.into_iter().collect::<Vec<_>>().join(", ");
-            self.warnings.push(format!(
-                "the services would run on {names}: services on different hosts cannot reach each other \
-                 by name"
-            ));
+            let isolated = hosts.iter().filter(|it| it.mesh_failed || it.host.facts.wg.is_none());
+            for name in isolated.map(|it| &it.host.name).filter(|name| used.contains(*name)) {
+                self.warnings.push(format!(
+                    "{name} is not in the mesh, so its services cannot reach those on different hosts \
+                     by name; see muster mesh status"
+                ));
+            }
         }
         self.warnings.extend(hosts.iter().filter_map(|view| unknown(world, view)));
         at_home
