@@ -51,6 +51,12 @@ pub enum Hashing {
 #[error("the password could not be hashed: {0}")]
 pub struct HashError(String);
 
+impl Default for Passwords {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Passwords {
     /// A hasher with all turns free.
     pub fn new() -> Self {
