@@ -31,7 +31,7 @@ impl Look<'_> {
     /// A replica's own way, whatever becomes of the others.
     fn go_on(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
         // One too many is dismissed, whether it works or not.
-        let is_wanted = self.is_current(replica) && self.has_slot(replica);
+        let is_wanted = self.is_current(replica) && self.has_slot(replica) && !self.is_surplus(replica);
         if replica.stays() && is_wanted && self.gives_up_place(step, failed, replica) {
             return;
         }

@@ -56,6 +56,13 @@ impl Look<'_> {
         }
     }
 
+    /// Whether another copy is kept instead, as when a host returned or a drain was cancelled.
+    pub(super) fn is_surplus(&self, replica: &Replica) -> bool {
+        let is_copy = |it: &&Replica| it.number == replica.number && it.stays() && self.is_current(it);
+        let copies: Vec<_> = self.replicas().filter(is_copy).collect();
+        self.survivor(&copies).is_some_and(|kept| kept.id != replica.id)
+    }
+
     /// Of the copies with one number, the one to keep: healthy, then longest running (OFF-3). `None` while none serves,
     /// or while the only hope is a copy that is still starting.
     pub(super) fn survivor<'r>(&self, copies: &[&'r Replica]) -> Option<&'r Replica> {

@@ -177,6 +177,19 @@ fn a_drain_starts_replacements_first_and_maintenance_stops_dependents_first() {
 #[test]
 fn seeded_fault_sequences_stop_nothing_wrongly_double_no_singleton_and_converge() {
     fault_sequences(100);
+    fault_sequence(423);
+}
+
+#[test]
+fn a_cancelled_drain_stops_a_singleton_at_most_for_its_move() {
+    for seconds in 1..6 {
+        let mut cluster = deployed(2, &[("cron", spec("cron:1").singleton())]);
+        cluster.mode(0, HostMode::Draining);
+        cluster.run(seconds);
+        cluster.mode(0, HostMode::Normal);
+        cluster.converge();
+        assert_eq!(cluster.hosts_of("cron"), [cluster.stops.len()], "cancelled after {seconds} s");
+    }
 }
 
 mod full {
