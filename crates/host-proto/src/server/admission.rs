@@ -15,7 +15,7 @@ use crate::limits::REFUSED_PAUSE;
 use crate::message::{CloseCode, ErrorCode, ErrorMessage, Identity};
 use crate::moment::Moment;
 
-/// So many changes of boot within [`FLAP_WINDOW`] are no reboots but two machines (R13).
+/// So many changes of boot within [`FLAP_WINDOW`] mean two machines, if an earlier boot returns (R13).
 const FLAPS: usize = 3;
 /// R13.
 const FLAP_WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -103,7 +103,8 @@ pub struct Admission {
     /// The last one that was admitted.
     last: Option<Seen>,
     connected: bool,
-    swaps: Vec<Moment>,
+    /// Recent changes of boot, each with the boot that was replaced.
+    swaps: Vec<(Moment, String)>,
     frozen: Option<(String, Moment)>,
 }
 
@@ -173,9 +174,10 @@ impl Admission {
     fn admit(&mut self, now: Moment, newcomer: &Newcomer, shown: Shown) -> Verdict {
         let boot_id = &newcomer.identity.boot_id;
         if let Some(last) = self.last.as_ref().filter(|last| last.boot_id != *boot_id) {
-            self.swaps.retain(|swap| now.since(*swap) < FLAP_WINDOW);
-            self.swaps.push(now);
-            if self.swaps.len() >= FLAPS {
+            self.swaps.retain(|(swap, _)| now.since(*swap) < FLAP_WINDOW);
+            self.swaps.push((now, last.boot_id.clone()));
+            // A machine that reboots never returns to an earlier boot ID.
+            if self.swaps.len() >= FLAPS && self.swaps.iter().any(|(_, replaced)| replaced == boot_id) {
                 let alert =
                     Alert::Flapping { before: last.address.clone(), newcomer: newcomer.address.clone() };
                 self.frozen = Some((boot_id.clone(), now + FROZEN_FOR));

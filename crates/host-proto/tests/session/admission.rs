@@ -129,3 +129,15 @@ fn two_copies_that_take_turns_are_frozen_out() {
     let frozen = |event: &Event| matches!(event, Event::Offline { away: Away::Duplicate, retry_in, .. } if *retry_in >= Some(14 * MINUTE));
     assert!(world.hosts.iter().any(|host| host.events.iter().any(frozen)));
 }
+
+#[test]
+fn repeated_reboots_are_not_taken_for_a_clone() {
+    let mut world = World::connected();
+    for reboot in 0..5 {
+        world.hosts[0].boot_id = format!("reboot-{reboot}");
+        world.restart_host(0, true);
+        world.run_for(Duration::from_secs(20));
+        assert!(world.hosts[0].session.is_online());
+    }
+    assert_eq!(world.control.alerts, []);
+}
