@@ -2,13 +2,19 @@
 //! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
 
 mod availability;
+mod builds;
 mod context;
 mod domains;
 mod hosts;
+mod jobs;
 mod live;
 mod mesh;
 pub mod metrics;
+mod registry;
 mod services;
+mod streams;
+mod upgrades;
+mod volumes;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +39,12 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(hosts::routes::router())
         .merge(services::routes::router())
         .merge(mesh::routes::router())
+        .merge(volumes::router())
+        .merge(upgrades::router())
+        .merge(streams::router())
+        .merge(registry::router())
+        .merge(jobs::router())
+        .merge(builds::router())
 }
 
 /// The hosting state in one server process. Clones share it.
@@ -66,6 +78,10 @@ impl Runtime {
         base.spawn(self.services.ingress.clone().run());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
+        base.spawn(jobs::run(self.context(base.clone())));
+        base.spawn(registry::run(self.context(base.clone())));
+        base.spawn(upgrades::run(self.context(base.clone())));
+        base.spawn(volumes::run(self.context(base.clone())));
         if let Some(queue) = self.services.take_queue() {
             tokio::spawn(controller::run(self.services.clone(), queue, base.stopping.clone()));
         }

@@ -16,16 +16,23 @@ use crate::logging::LogFormat;
 mod agent_commands;
 mod agents;
 mod assignments;
+pub(crate) mod builds;
 mod configs;
 mod connections;
 mod deploy;
 mod fleet;
 mod help;
 mod hosts;
+pub(crate) mod images;
 pub(crate) mod ingress;
+pub(crate) mod jobs;
 pub(crate) mod mesh;
 mod packages;
 mod services;
+pub(crate) mod streams;
+pub(crate) mod supervisor;
+pub(crate) mod volumes;
+pub(crate) mod webhooks;
 
 pub(crate) use agent_commands::*;
 pub(crate) use agents::*;
@@ -150,6 +157,22 @@ pub(crate) enum Command {
     Domains(ingress::DomainsArgs),
     /// Manage ingress hosts, ACME settings and certificates for domains
     Ingress(ingress::IngressArgs),
+    /// List, follow and cancel image builds
+    Builds(builds::BuildsArgs),
+    /// Run one-off jobs and inspect pre-deploy and cron jobs
+    Jobs(jobs::JobsArgs),
+    /// Run a command in a running replica
+    Exec(streams::ExecArgs),
+    /// Forward local ports to a service
+    PortForward(streams::PortForwardArgs),
+    /// List, back up and restore volumes
+    Volumes(volumes::VolumesArgs),
+    /// List and remove images in the built-in registry
+    Images(images::ImagesArgs),
+    /// Send signed notifications about failures
+    Webhooks(webhooks::WebhooksArgs),
+    /// Run a Collector or another program under OpAMP management
+    Supervisor(supervisor::SupervisorArgs),
     /// Manage users and roles
     Users(access::UsersArgs),
     /// Manage API tokens

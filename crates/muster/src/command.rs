@@ -29,9 +29,11 @@ mod reach;
 mod resources;
 mod rollout;
 mod steer;
+mod supervisor;
 mod tokens;
 mod users;
 mod views;
+mod webhooks;
 
 use tokio::runtime::Runtime;
 
@@ -54,9 +56,11 @@ pub(crate) use doctor::doctor;
 pub(crate) use labels::labels;
 pub(crate) use login::{login, logout, whoami};
 pub(crate) use packages::packages;
+pub(crate) use supervisor::supervisor;
 pub(crate) use tokens::tokens;
 pub(crate) use users::{passwd, users};
 pub(crate) use views::views;
+pub(crate) use webhooks::webhooks;
 
 /// A runtime for one command.
 fn runtime() -> Result<Runtime, Failure> {

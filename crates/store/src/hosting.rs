@@ -4,6 +4,7 @@
 //! Reading order: [`hosts`] and [`join`], [`links`] (tokens and sessions of hosts), [`loads`] (what decisions read),
 //! [`projects`], [`deploy`], [`steps`], [`files`], [`host_logs`], [`counts`].
 
+pub mod backups;
 pub mod counts;
 pub mod deploy;
 mod failover;
@@ -17,4 +18,7 @@ pub mod links;
 pub mod loads;
 pub mod mesh;
 pub mod projects;
+pub mod registry;
 pub mod steps;
+pub mod tasks;
+pub mod upgrades;

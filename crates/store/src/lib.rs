@@ -37,6 +37,7 @@ pub mod trust;
 mod value;
 mod version;
 pub mod views;
+pub mod webhooks;
 mod writer;
 
 pub use accounts::{NewUser, UserChange};

@@ -25,6 +25,11 @@ const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0011_mesh.sql"),
     include_str!("../migrations/0012_ingress.sql"),
     include_str!("../migrations/0013_failover.sql"),
+    include_str!("../migrations/0014_tasks.sql"),
+    include_str!("../migrations/0015_registry_and_backups.sql"),
+    include_str!("../migrations/0016_upgrades.sql"),
+    include_str!("../migrations/0017_rollout_stages.sql"),
+    include_str!("../migrations/0018_webhooks.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

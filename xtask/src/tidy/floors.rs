@@ -32,6 +32,7 @@ pub(crate) const FLOORS: &[(&str, Floor)] = &[
     ("api", Floor::Level(3)),
     ("store", Floor::Level(4)),
     ("host-agent", Floor::Level(4)),
+    ("supervisor", Floor::Level(4)),
     ("server-base", Floor::Level(5)),
     ("fleet", Floor::Level(6)),
     ("hosting", Floor::Level(6)),

@@ -2,11 +2,14 @@
 //! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
 
 mod availability;
+mod builds;
 mod deploy;
 mod deployments;
 mod domains;
 mod hosts;
+mod images;
 mod ingress;
+mod jobs;
 mod join;
 mod logs;
 mod mesh;
@@ -16,23 +19,30 @@ mod scale;
 mod secrets;
 mod services;
 mod sources;
+mod streams;
 mod uploads;
+mod volumes;
 
 use std::time::Duration;
 
 use api::Client;
 
+pub(crate) use builds::builds;
 pub(crate) use deploy::{deploy, diff};
 pub(crate) use deployments::deployments;
 pub(crate) use domains::domains;
 pub(crate) use hosts::hosts;
+pub(crate) use images::images;
 pub(crate) use ingress::ingress;
+pub(crate) use jobs::jobs;
 pub(crate) use logs::logs;
 pub(crate) use mesh::mesh;
 pub(crate) use projects::projects;
 pub(crate) use registries::registries;
 pub(crate) use secrets::{read_secret, secrets};
 pub(crate) use services::{ps, services};
+pub(crate) use streams::{exec, port_forward};
+pub(crate) use volumes::volumes;
 
 use crate::cli::Attending;
 use crate::failure::Failure;

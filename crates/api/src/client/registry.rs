@@ -1,0 +1,23 @@
+//! Calls for the images in the built-in registry.
+
+use reqwest::Method;
+
+use super::{Client, ClientError, with_query};
+use crate::registry::{ImageList, PruneImages, PrunedImages};
+
+impl Client {
+    /// `GET /images`.
+    pub async fn images(&self) -> Result<ImageList, ClientError> {
+        self.get("/images").await
+    }
+
+    /// `DELETE /images`, for `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
+    pub async fn delete_image(&self, reference: &str) -> Result<(), ClientError> {
+        self.delete(&with_query("/images", &[("reference", Some(reference.to_owned()))])).await
+    }
+
+    /// `POST /images/prune`.
+    pub async fn prune_images(&self, prune: &PruneImages) -> Result<PrunedImages, ClientError> {
+        self.send(Method::POST, "/images/prune", Some(prune)).await
+    }
+}

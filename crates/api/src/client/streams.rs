@@ -1,0 +1,1 @@
+//! Client calls: exec sessions and tunnels.

@@ -1,0 +1,1 @@
+//! Client calls: host agent upgrades.

@@ -1,0 +1,1 @@
+//! Exec sessions and tunnels.

@@ -1,0 +1,1 @@
+//! Collector pipelines and throughput.

@@ -1,0 +1,9 @@
+//! builds.
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+}

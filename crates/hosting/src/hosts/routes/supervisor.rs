@@ -1,0 +1,26 @@
+//! The command that installs `muster supervisor`. It uses the script and binaries that hosts join with.
+
+use api::supervisor::SupervisorInstall;
+use axum::Json;
+use axum::extract::State;
+use model::user::Role;
+use server_base::http::auth::Caller;
+use server_base::http::error::ApiError;
+
+use crate::context::Context;
+
+/// Returns the command that installs the supervisor on a machine.
+#[utoipa::path(get, path = "/supervisor/install", operation_id = "supervisor_install", tag = "agents",
+    responses((status = OK, description = "The command.", body = SupervisorInstall)))]
+pub(super) async fn install(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<SupervisorInstall>, ApiError> {
+    caller.require(Role::Viewer)?;
+    let command = tokio::task::spawn_blocking(move || {
+        let about = &context.about;
+        let script = context.agents.command(&about.public_url, about.authority_pem.as_deref(), "--supervisor");
+        format!("{script} --server '{}' --accept-remote-config", about.opamp_endpoint.replace('\'', "%27"))
+    });
+    Ok(Json(SupervisorInstall { command: command.await.map_err(|error| ApiError::internal(&error))? }))
+}

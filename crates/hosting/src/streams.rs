@@ -1,0 +1,9 @@
+//! streams.
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+}

@@ -1,0 +1,6 @@
+//! Flags.
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(crate) struct SupervisorArgs {}

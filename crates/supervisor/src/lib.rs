@@ -1,0 +1,1 @@
+//! OpAMP supervisor for the OpenTelemetry Collector and for programs without OpAMP.
