@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use opamp_proto::wire::{ConnectionSettingsOffers, OtherConnectionSettings};
+use opamp_proto::wire::{ConnectionSettingsOffers, OtherConnectionSettings, TelemetryConnectionSettings};
 use tokio::sync::mpsc;
 
 use crate::hook::{self, HookFuture};
@@ -21,16 +21,32 @@ pub type OtherConnections = BTreeMap<String, OtherConnectionSettings>;
 
 pub(crate) type OtherConnectionsHook = Box<dyn Fn(OtherConnections) -> HookFuture + Send + Sync>;
 
+/// The destinations for the agent's own telemetry, with all partial offers merged.
+#[derive(Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct TelemetrySettings {
+    /// `own_metrics`.
+    pub metrics: Option<TelemetryConnectionSettings>,
+    /// `own_traces`.
+    pub traces: Option<TelemetryConnectionSettings>,
+    /// `own_logs`.
+    pub logs: Option<TelemetryConnectionSettings>,
+}
+
+pub(crate) type TelemetryHook = Box<dyn Fn(TelemetrySettings) -> HookFuture + Send + Sync>;
+
 /// A validated candidate, with its private keys filled in.
 pub(crate) type Prepared = Result<(Box<ConnectionSettingsOffers>, Arc<Routes>), String>;
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longer, because the application may have to restart a process and watch it.
+const TELEMETRY_HOOK_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) enum Job {
     /// Validate a candidate. Its certificate may belong to one of these private keys.
     Prepare(Box<ConnectionSettingsOffers>, Vec<Bytes>),
     /// Bring the application back to the accepted settings, after a start or a revert.
-    Restore(OtherConnections),
+    Restore(Box<ConnectionSettingsOffers>),
 }
 
 /// Runs jobs in order, outside the session's task, so that a slow hook does not delay heartbeats.
@@ -38,6 +54,7 @@ pub(crate) struct Worker {
     pub(crate) local: Arc<LocalSettings>,
     pub(crate) hook: Option<OtherConnectionsHook>,
     pub(crate) applied: OtherConnections,
+    pub(crate) telemetry_hook: Option<TelemetryHook>,
 }
 
 impl Worker {
@@ -53,7 +70,10 @@ impl Worker {
                     let _ = results.send(Request::Prepared(prepared)).await;
                 }
                 Job::Restore(accepted) => {
-                    if let Err(reason) = self.apply(accepted).await {
+                    if let Err(reason) = self.apply_telemetry(&accepted).await {
+                        tracing::error!(reason, "cannot restore the accepted own-telemetry settings");
+                    }
+                    if let Err(reason) = self.apply(accepted.other_connections).await {
                         tracing::error!(reason, "cannot restore the accepted settings for other connections");
                     }
                 }
@@ -74,7 +94,18 @@ impl Worker {
         self.apply(candidate.other_connections.clone())
             .await
             .map_err(|reason| format!("other_connections: {reason}"))?;
+        self.apply_telemetry(&candidate).await.map_err(|reason| format!("own telemetry: {reason}"))?;
         Ok((candidate, routes))
+    }
+
+    async fn apply_telemetry(&self, offers: &ConnectionSettingsOffers) -> Result<(), String> {
+        let Some(apply) = &self.telemetry_hook else { return Ok(()) };
+        let settings = TelemetrySettings {
+            metrics: offers.own_metrics.clone(),
+            traces: offers.own_traces.clone(),
+            logs: offers.own_logs.clone(),
+        };
+        hook::call(TELEMETRY_HOOK_TIMEOUT, || apply(settings)).await
     }
 
     async fn apply(&mut self, connections: OtherConnections) -> Result<(), String> {

@@ -25,6 +25,7 @@ pub(crate) struct Options {
     pub(crate) connection_settings: bool,
     pub(crate) request_certificate: bool,
     pub(crate) other_connections: Option<OtherConnectionsHook>,
+    pub(crate) telemetry_hook: Option<connections::TelemetryHook>,
     pub(crate) packages: Option<Packages>,
     pub(crate) custom_queue: Option<usize>,
     #[cfg(feature = "own-telemetry")]
@@ -72,7 +73,7 @@ impl Flows {
         }
         let (local, settings) = (Arc::new(local), session.connection_state().accepted.clone());
         let ((jobs, queued), (sender, results)) = (mpsc::unbounded_channel(), mpsc::channel(16));
-        let _ = jobs.send(Job::Restore(settings.other_connections.clone()));
+        let _ = jobs.send(Job::Restore(Box::new(settings.clone())));
         let base = local.clone();
         let routes = blocking(move || base.routes(&settings)).await;
         let accepted = watch::Sender::new(Arc::new(
@@ -92,6 +93,7 @@ impl Flows {
                 local: local.clone(),
                 hook: options.other_connections.take(),
                 applied: OtherConnections::new(),
+                telemetry_hook: options.telemetry_hook.take(),
             };
             workers.spawn(worker.run(queued, sender));
         }
@@ -218,7 +220,7 @@ impl Flows {
             }
         } else {
             tracing::warn!(reason = status.error_message, "connection settings rejected");
-            let _ = self.jobs.send(Job::Restore(state.accepted.other_connections.clone()));
+            let _ = self.jobs.send(Job::Restore(Box::new(state.accepted.clone())));
         }
         Notification::ConnectionSettings(status)
     }

@@ -38,7 +38,7 @@ mod ws;
 
 pub use builder::{BuildError, Builder};
 pub use client::Client;
-pub use connections::OtherConnections;
+pub use connections::{OtherConnections, TelemetrySettings};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use events::{Event, Events, Notification, RemoteConfig};
 pub use headers::{HeadersFuture, HeadersProvider};

@@ -127,6 +127,13 @@ impl Packages {
         self
     }
 
+    /// Undoes an interrupted install and lists the installed packages, for an application that needs them before the
+    /// client starts. Blocks.
+    pub fn installed(&self) -> std::io::Result<Vec<Package>> {
+        let store = store::Store(self.directory.clone());
+        Ok(store.recover()?.iter().map(|(name, version)| store.slot(name).package(version)).collect())
+    }
+
     /// Replaces the default limits.
     #[must_use]
     pub fn limits(mut self, limits: PackageLimits) -> Self {

@@ -1,1 +1,40 @@
 //! OpAMP supervisor for the OpenTelemetry Collector and for programs without OpAMP.
+//!
+//! Reading order: [`settings`] (supervisor.yaml), `plan` (what to run), `machine` (every decision about the process,
+//! without I/O), then `driver`, which connects the machine to `process`, `storage` and the OpAMP client in `uplink`.
+//! `collector` and `generic` are the two modes. [`install`] sets up the systemd unit.
+
+mod collector;
+mod description;
+mod driver;
+mod generic;
+mod health_endpoint;
+pub mod install;
+mod machine;
+mod output;
+mod plan;
+pub mod policy;
+mod process;
+pub mod settings;
+mod storage;
+mod uplink;
+mod user;
+pub mod yaml;
+
+use settings::Settings;
+
+/// Drops privileges and supervises the agent until SIGTERM or SIGINT.
+///
+/// # Errors
+/// The supervisor cannot start. Failures of the agent and of the server are retried instead.
+pub fn run(settings: Settings) -> Result<(), String> {
+    let takeover = storage::Takeover::read(&settings.storage)?;
+    let directory = settings.storage.join(storage::SUBDIRECTORY);
+    let account = user::drop_privileges(&settings, &directory, takeover.owner)?;
+    let storage = storage::Storage::open(directory)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the runtime: {error}"))?;
+    let result = runtime.block_on(driver::run(settings, storage, takeover, account));
+    runtime.shutdown_background();
+    result
+}

@@ -4,7 +4,7 @@ use opamp_proto::agent::Status;
 use opamp_proto::wire::{self, AgentCapabilities as Bit};
 
 use super::Builder;
-use crate::{OtherConnections, Packages};
+use crate::{OtherConnections, Packages, TelemetrySettings};
 
 impl Builder {
     /// Lets the server change the OpAMP endpoint, headers, certificate, TLS options, proxy and heartbeat interval.
@@ -34,6 +34,21 @@ impl Builder {
     {
         self.flows.other_connections = Some(Box::new(move |connections| Box::pin(apply(connections))));
         self.with_settings(Bit::AcceptsOtherConnectionSettings)
+    }
+
+    /// For an agent that exports its own telemetry itself. Enable each signal with [`Self::with`], for example
+    /// `ReportsOwnMetrics`. `apply` gets the destinations at the start, for every offer and when an offer is reverted,
+    /// so they may be unchanged. An error, or taking over 10 minutes, fails the offer.
+    #[must_use]
+    pub fn accept_telemetry_settings<R>(
+        mut self,
+        apply: impl Fn(TelemetrySettings) -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        R: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.flows.telemetry_hook = Some(Box::new(move |settings| Box::pin(apply(settings))));
+        self.with_settings(Bit::ReportsConnectionSettingsStatus)
     }
 
     /// Exports these providers' metrics, traces and logs to the destinations that the server offers.

@@ -1,0 +1,225 @@
+//! The driver's side towards the agent: starts, reloads and checks it, and forwards what it reports.
+
+use std::sync::Arc;
+
+use opamp_proto::agent::Status;
+use opamp_proto::wire;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::Driver;
+use super::launcher::CONFIG;
+use crate::collector::link::{Connection, Report};
+use crate::description::{self, unix_nanos};
+use crate::generic;
+use crate::machine::Input;
+use crate::output::Log;
+use crate::plan::Plan;
+use crate::process::{Event, Events, Process};
+use crate::settings::Mode;
+
+/// One agent process. It is kept after its exit, for its last output.
+pub(super) struct Run {
+    pub(super) process: Process,
+    pub(super) events: mpsc::UnboundedReceiver<Event>,
+    sender: Events,
+    plan: Arc<Plan>,
+    started: u64,
+    pub(super) health: wire::ComponentHealth,
+    pub(super) connection: Option<Connection>,
+    /// The health check or reload command in progress.
+    tasks: JoinSet<()>,
+}
+
+impl Driver {
+    pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+        self.run = None;
+        let (launcher, agent) = (&self.launcher, &self.launcher.settings.agent);
+        let directory = self.write_config(&plan)?;
+        let (sender, events) = mpsc::unbounded_channel();
+        let mut log =
+            Log::new((!agent.passthrough_logs).then(|| launcher.storage.directory.join("agent.log")));
+        let export = self.telemetry.as_ref().map(|telemetry| telemetry.log.clone());
+        let (failures, pattern) =
+            (sender.clone(), agent.reload.as_ref().and_then(|it| it.error_output.clone()));
+        let sink = move |line: &str| {
+            // A full disk must not block the agent.
+            let _ = log.write(line);
+            if let Some(export) = &export {
+                export(line);
+            }
+            if let Some(pattern) = pattern.as_ref().filter(|pattern| line.contains(*pattern)) {
+                let _ = failures.send(Event::ErrorOutput(format!("the agent printed {pattern:?}")));
+            }
+        };
+        let words = launcher.agent_command(None);
+        let process = launcher.spawn(&words, &plan.desired.executable, &directory, sender.clone(), sink)?;
+        tracing::info!("agent started");
+        if let Some(telemetry) = &self.telemetry {
+            telemetry.starts.add(1, &[]);
+        }
+        self.run = Some(Run {
+            process,
+            events,
+            sender,
+            plan,
+            started: unix_nanos(),
+            health: wire::ComponentHealth::default(),
+            connection: None,
+            tasks: JoinSet::new(),
+        });
+        Ok(())
+    }
+
+    fn write_config(&self, plan: &Plan) -> Result<std::path::PathBuf, String> {
+        if let Mode::Generic(mode) = &self.launcher.settings.mode {
+            self.client.set_effective_config(generic::effective_config(mode, &plan.desired));
+        }
+        self.launcher.storage.write(CONFIG, plan.files.as_ref().unwrap_or(&Default::default()))
+    }
+
+    pub(super) fn reload_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+        let directory = self.write_config(&plan)?;
+        let (Some(run), Some(reload)) = (&mut self.run, &self.launcher.settings.agent.reload) else {
+            return Ok(());
+        };
+        tracing::info!("reloading the agent");
+        // What the agent printed about the previous configuration says nothing about this one.
+        let queued: Vec<_> = std::iter::from_fn(|| run.events.try_recv().ok()).collect();
+        for event in queued.into_iter().filter(|event| matches!(event, Event::Exited(_) | Event::Report(_))) {
+            let _ = run.sender.send(event);
+        }
+        run.process.tail.clear();
+        (run.plan, run.tasks) = (plan.clone(), JoinSet::new());
+        if let Some(signal) = reload.signal {
+            run.process.signal(signal);
+            return Ok(());
+        }
+        let (launcher, words, events) = (self.launcher.clone(), reload.command.clone(), run.sender.clone());
+        run.tasks.spawn(async move {
+            let (executable, limit) = (&plan.desired.executable, launcher.settings.agent.timing.startup);
+            let _ = events.send(
+                match launcher.run("the reload command", &words, executable, &directory, limit).await {
+                    Ok(()) => Event::Checked(launcher.check_health(executable).await),
+                    Err(reason) => Event::ReloadFailed(reason),
+                },
+            );
+        });
+        Ok(())
+    }
+
+    pub(super) fn check_agent(&mut self) {
+        let Some(run) = &mut self.run else { return };
+        while run.tasks.try_join_next().is_some() {}
+        if let Some(connection) = &run.connection {
+            // The only request that the opamp extension always answers.
+            let _ = connection.request_components();
+        } else if self.launcher.link.is_none() && run.tasks.is_empty() {
+            let (launcher, plan, events) = (self.launcher.clone(), run.plan.clone(), run.sender.clone());
+            run.tasks.spawn(async move {
+                let _ = events.send(Event::Checked(launcher.check_health(&plan.desired.executable).await));
+            });
+        }
+    }
+
+    pub(super) async fn handle_event(&mut self, event: Event) {
+        let Some(run) = &mut self.run else { return };
+        match event {
+            Event::Exited(result) => {
+                let how = result.err().unwrap_or_else(|| "exited with code 0".to_owned());
+                tracing::info!("the agent {how}");
+                (run.started, run.connection, run.tasks) = (0, None, JoinSet::new());
+                self.feed(Input::Exited(format!("the agent {how}")));
+            }
+            // Only a candidate is blamed for output: a failed one can keep printing errors after its rollback.
+            Event::ErrorOutput(_)
+                if self.trial.as_ref().is_none_or(|it| !Arc::ptr_eq(&it.plan, &run.plan)) => {}
+            Event::ErrorOutput(reason) | Event::ReloadFailed(reason) => {
+                self.feed(Input::ReloadFailed(reason))
+            }
+            Event::Checked(result) => {
+                let status = if result.is_ok() { "running" } else { "unhealthy" };
+                let health = description::health(status, result.clone(), run.started);
+                if (&health.status, &health.last_error) != (&run.health.status, &run.health.last_error) {
+                    run.health = health;
+                }
+                self.feed(Input::Health(result));
+                self.feed(Input::Responded);
+            }
+            Event::Report(report) => self.handle_report(*report).await,
+        }
+    }
+
+    async fn handle_report(&mut self, report: Report) {
+        let Some(run) = &mut self.run else { return };
+        match report {
+            Report::Connected(connection) => {
+                connection.set_custom_capabilities(self.server_capabilities.clone());
+                run.connection = Some(connection);
+                self.probe_error = None;
+            }
+            Report::Disconnected => run.connection = run.connection.take().filter(|it| it.is_live()),
+            Report::Responded => self.feed(Input::Responded),
+            Report::Health(health) => {
+                let result = if health.healthy { Ok(()) } else { Err(cause(&health)) };
+                run.health = wire::ComponentHealth { start_time_unix_nano: run.started, ..health };
+                self.feed(Input::Health(result));
+            }
+            Report::Description(description) => {
+                self.description = description;
+                self.report_description();
+            }
+            Report::EffectiveConfig(config) => self.client.set_effective_config(config),
+            Report::Components(components) => self.client.set(Status::AvailableComponents(components)),
+            Report::CustomCapabilities(names) => self.client.set(Status::CustomCapabilities(names)),
+            Report::Custom(message) => {
+                if let Err(error) = self.client.send_custom_message(message).await {
+                    tracing::warn!(%error, "dropped a custom message from the Collector");
+                }
+            }
+        }
+    }
+
+    pub(super) fn report_description(&self) {
+        let agent = &self.launcher.settings.agent;
+        self.client.set_description(description::describe(
+            agent,
+            self.client.instance_uid(),
+            &self.description,
+        ));
+    }
+
+    pub(super) fn report_health(&self, health: wire::ComponentHealth) {
+        if let Some(telemetry) = &self.telemetry {
+            telemetry.healthy.record(health.healthy.into(), &[]);
+        }
+        self.client.set_health(health);
+    }
+
+    /// Reports a failure that the supervisor saw, with the component health that the agent reported last.
+    pub(super) fn report_down(&self, reason: &str) {
+        let reason = self.explain(reason);
+        tracing::warn!("{reason}");
+        let running = self.run.as_ref().filter(|run| run.started != 0);
+        let status = if running.is_some() { "unhealthy" } else { "restarting" };
+        let mut health = description::health(status, Err(reason), running.map_or(0, |run| run.started));
+        health.component_health_map =
+            running.map(|run| run.health.component_health_map.clone()).unwrap_or_default();
+        self.report_health(health);
+    }
+
+    /// Adds the agent's last output.
+    pub(super) fn explain(&self, reason: &str) -> String {
+        self.run.as_ref().map_or_else(|| reason.to_owned(), |run| run.process.tail.explain(reason))
+    }
+}
+
+/// The first error in the Collector's tree of components, or else its status.
+fn cause(health: &wire::ComponentHealth) -> String {
+    let failing = health.component_health_map.iter().find(|(_, component)| !component.healthy);
+    match failing {
+        Some((name, component)) => format!("{name}: {}", cause(component)),
+        None if health.last_error.is_empty() => health.status.clone(),
+        None => health.last_error.clone(),
+    }
+}

@@ -1,0 +1,182 @@
+//! Builds and runs the commands of both modes: the agent, validation, reload, health checks and the Collector probe.
+
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use opamp_proto::wire;
+use tokio::process::Command;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::collector::link::{Components, Link, Report};
+use crate::collector::{self, CONFIG_FILE, DIRECTORY_VARIABLE, TOKEN_VARIABLE};
+use crate::generic;
+use crate::plan::Plan;
+use crate::process::{Event, Events, Process};
+use crate::settings::{HealthCheck, Mode, Settings};
+use crate::storage::Storage;
+use crate::user::Account;
+
+/// The subdirectory that the running agent reads.
+pub(super) const CONFIG: &str = "config";
+
+/// What a Collector says about itself.
+#[derive(Default)]
+pub(super) struct Identity {
+    pub(super) description: wire::AgentDescription,
+    pub(super) components: Components,
+}
+
+pub(super) struct Launcher {
+    pub(super) settings: Settings,
+    pub(super) storage: Storage,
+    /// `None` in generic mode.
+    pub(super) link: Option<Link>,
+    pub(super) account: Option<Account>,
+}
+
+impl Launcher {
+    pub(super) fn port(&self) -> u16 {
+        self.link.as_ref().map_or(0, |link| link.port)
+    }
+
+    /// The command line that starts the agent, with placeholders.
+    pub(super) fn agent_command(&self, subcommand: Option<&str>) -> Vec<String> {
+        let mut words: Vec<_> = ["{executable}"].into_iter().chain(subcommand).map(str::to_owned).collect();
+        if self.link.is_some() {
+            words.extend(["--config".to_owned(), format!("{{config_dir}}/{CONFIG_FILE}")]);
+        }
+        [words, self.settings.agent.args.clone()].concat()
+    }
+
+    pub(super) fn spawn(
+        &self,
+        words: &[String],
+        executable: &Path,
+        directory: &Path,
+        events: Events,
+        sink: impl FnMut(&str) + Send + 'static,
+    ) -> Result<Process, String> {
+        let fill = |word: &String| {
+            word.replace("{executable}", &executable.to_string_lossy())
+                .replace("{config_dir}", &directory.to_string_lossy())
+                .replace("{state_dir}", &self.storage.directory.to_string_lossy())
+        };
+        let program = words.first().map(fill).unwrap_or_default();
+        let mut command = Command::new(&program);
+        command.args(words.iter().skip(1).map(fill));
+        if let Some(user) = &self.account {
+            command.env("HOME", &user.home).env("USER", &user.name).env("LOGNAME", &user.name);
+        }
+        command.envs(self.settings.agent.env.iter().map(|(name, value)| (name, fill(value))));
+        if let Some(link) = &self.link {
+            command.env(TOKEN_VARIABLE, link.register(events.clone())?).env(DIRECTORY_VARIABLE, directory);
+        }
+        Process::spawn(command, &self.storage.lock, events, sink)
+            .map_err(|error| format!("cannot run {program} as user {}: {error}", crate::user::current_name()))
+    }
+
+    /// Runs a command to its end. `what` names it in errors.
+    pub(super) async fn run(
+        &self,
+        what: &str,
+        words: &[String],
+        executable: &Path,
+        directory: &Path,
+        limit: Duration,
+    ) -> Result<(), String> {
+        let (events, mut received) = mpsc::unbounded_channel();
+        let process = self.spawn(words, executable, directory, events, |_| {})?;
+        let result = match timeout(limit, exit(&mut received)).await {
+            Ok(result) => result,
+            Err(_) => Err(format!("did not finish within {limit:?}")),
+        };
+        result.map_err(|reason| process.tail.explain(&format!("{what} {reason}")))
+    }
+
+    /// Checks a candidate with the executable, arguments and environment that would run it. A different Collector
+    /// executable is probed first.
+    pub(super) async fn validate(&self, plan: &Plan, upgrade: bool) -> Result<Option<Identity>, String> {
+        let executable = &plan.desired.executable;
+        let identity = if upgrade { self.probe(executable).await? } else { None };
+        let words = match &self.settings.mode {
+            Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate")),
+            Mode::Collector(_) => Vec::new(),
+            Mode::Generic(mode) => mode.validate.clone(),
+        };
+        if let Some(files) = &plan.files {
+            // Written even without a command, so that a full disk fails before the agent is stopped.
+            let directory = self.storage.write("candidate", files)?;
+            if !words.is_empty() {
+                self.run("validation", &words, executable, &directory, self.settings.agent.timing.startup)
+                    .await?;
+            }
+        }
+        Ok(identity)
+    }
+
+    /// Starts a Collector without real pipelines to learn its description and components. `None` in generic mode.
+    pub(super) async fn probe(&self, executable: &Path) -> Result<Option<Identity>, String> {
+        let Mode::Collector(mode) = &self.settings.mode else { return Ok(None) };
+        let directory = self.storage.write("probe", &collector::bootstrap(mode, self.port())?)?;
+        let (events, mut received) = mpsc::unbounded_channel();
+        let process = self.spawn(&self.agent_command(None), executable, &directory, events, |_| {})?;
+        let reason = match timeout(mode.bootstrap_timeout, identify(&mut received)).await {
+            Ok(Ok(identity)) => {
+                process.signal(Signal::SIGKILL);
+                let _ = exit(&mut received).await;
+                return Ok(Some(identity));
+            }
+            Ok(Err(reason)) => reason,
+            Err(_) => format!("was still running after {:?}", mode.bootstrap_timeout),
+        };
+        Err(process.tail.explain(&format!(
+            "the Collector {reason} without reporting to the supervisor on 127.0.0.1:{}; it must include the opamp \
+             extension and the nop receiver and exporter",
+            self.port()
+        )))
+    }
+
+    /// Without a configured check, a running process is healthy.
+    pub(super) async fn check_health(&self, executable: &Path) -> Result<(), String> {
+        let Mode::Generic(mode) = &self.settings.mode else { return Ok(()) };
+        let limit = mode.health_timeout;
+        let finished = match &mode.health {
+            None => return Ok(()),
+            Some(HealthCheck::Command(words)) => {
+                let directory = self.storage.directory.join(CONFIG);
+                return self.run("the health check", words, executable, &directory, limit).await;
+            }
+            Some(HealthCheck::Http(url)) => timeout(limit, generic::check_http(url)).await,
+            Some(HealthCheck::Tcp(address)) => {
+                timeout(limit, async { generic::check_tcp(address).await.map(drop) }).await
+            }
+        };
+        finished.unwrap_or_else(|_| Err(format!("the health check did not finish within {limit:?}")))
+    }
+}
+
+async fn exit(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<(), String> {
+    while let Some(event) = events.recv().await {
+        if let Event::Exited(result) = event {
+            return result;
+        }
+    }
+    Err("was lost".to_owned())
+}
+
+async fn identify(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<Identity, String> {
+    let mut description = wire::AgentDescription::default();
+    loop {
+        match events.recv().await {
+            Some(Event::Report(report)) => match *report {
+                Report::Description(reported) => description = reported,
+                Report::Components(components) => return Ok(Identity { description, components }),
+                _ => {}
+            },
+            Some(Event::Exited(Err(reason))) => return Err(reason),
+            _ => return Err("exited with code 0".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Restores the stored state, probes the Collector and starts the OpAMP client. Nothing here waits for the server.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use opamp_client::{FileStorage, Packages, Storage as _, TelemetrySettings};
+use opamp_proto::wire::{AgentCapabilities as Bit, PackageType, RemoteConfigStatuses};
+use opamp_proto::{InstanceUid, Moment};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::Driver;
+use super::launcher::{Identity, Launcher};
+use super::telemetry::Telemetry;
+use crate::collector::link::Link;
+use crate::machine::Machine;
+use crate::plan::{Desired, Plan};
+use crate::settings::{Mode, Settings};
+use crate::storage::{Storage, Takeover};
+use crate::uplink::{self, Jobs};
+use crate::user::Account;
+use crate::{description, health_endpoint};
+
+pub(super) async fn start(
+    settings: Settings,
+    storage: Storage,
+    takeover: Takeover,
+    account: Option<Account>,
+) -> Result<Driver, String> {
+    if let Some(address) = &settings.health_endpoint {
+        health_endpoint::serve(address).await?;
+    }
+    let link = match &settings.mode {
+        Mode::Collector(mode) => Some(Link::listen(mode.port).await?),
+        Mode::Generic(_) => None,
+    };
+    let launcher = Arc::new(Launcher { settings, storage, link, account });
+    let (settings, directory) = (&launcher.settings, &launcher.storage.directory);
+    let (sender, offers) = mpsc::unbounded_channel();
+    let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
+    let (desired, interrupted) = restore(&launcher, takeover, packages.as_ref())?;
+    let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
+    let (current, refused) = match Plan::render(settings, desired.clone(), launcher.port()) {
+        Ok(plan) => (plan, None),
+        Err(reason) => {
+            (Plan::render(settings, Desired { remote: None, ..desired }, launcher.port())?, Some(reason))
+        }
+    };
+    let (Identity { description, components }, probe_error) =
+        match launcher.probe(&current.desired.executable).await {
+            Ok(identity) => (identity.unwrap_or_default(), None),
+            Err(reason) => (Identity::default(), Some(reason)),
+        };
+    let (uid, own) = (current.desired.instance_uid, uplink::own_telemetry(settings)?);
+    let mut builder = uplink::builder(settings, directory, Jobs(sender), packages, own.clone())
+        .instance_uid(uid)
+        .description(description::describe(&settings.agent, uid, &description));
+    if settings.capabilities.has(Bit::ReportsAvailableComponents) && !components.is_empty() {
+        builder = builder.available_components(components);
+    }
+    let (client, notifications) =
+        builder.start().await.map_err(|error| match std::error::Error::source(&error) {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        })?;
+    match (hash, refused) {
+        (Some(hash), Some(reason)) => {
+            tracing::error!(reason, "not running the stored remote configuration");
+            client.config_failed(hash, reason);
+        }
+        (Some(hash), None) if interrupted => client.config_applied(hash),
+        _ => {}
+    }
+    tracing::info!(instance_uid = %uid, executable = %current.desired.executable.display(), "supervisor started");
+    Ok(Driver {
+        machine: Machine::new(Moment::default(), settings.agent.timing, current.files.is_none()),
+        clock: Instant::now(),
+        telemetry: own.map(|own| Telemetry::new(&own)),
+        launcher,
+        client,
+        notifications,
+        offers,
+        queue: VecDeque::new(),
+        current: Arc::new(current),
+        trial: None,
+        validation: JoinSet::new(),
+        run: None,
+        description,
+        probe_error,
+        server_capabilities: Vec::new(),
+        was_connected: false,
+    })
+}
+
+/// Also returns whether the last supervisor ended while it was applying a configuration.
+fn restore(
+    launcher: &Launcher,
+    takeover: Takeover,
+    packages: Option<&Packages>,
+) -> Result<(Desired, bool), String> {
+    let (settings, storage) = (&launcher.settings, &launcher.storage);
+    let mut client_state = FileStorage::new(&storage.directory);
+    let saved = client_state.load().map_err(|error| error.to_string())?;
+    let accepted =
+        client_state.load_connection().map_err(|error| error.to_string())?.unwrap_or_default().accepted;
+    if let Some(remote) = takeover.remote.filter(|_| saved.is_none()) {
+        tracing::info!("taking over the upstream supervisor's remote configuration");
+        storage.commit(&remote)?;
+    }
+    let known = saved.as_ref().map(|saved| saved.instance_uid);
+    let instance_uid = match known.or(takeover.instance_uid).or(settings.agent.instance_id) {
+        Some(uid) => uid,
+        None => new_uid()?,
+    };
+    let installed = packages.map(Packages::installed).transpose();
+    let installed = installed.map_err(|error| format!("cannot read the installed packages: {error}"))?;
+    let executable = match installed.iter().flatten().find(|package| package.kind == PackageType::TopLevel) {
+        Some(package) => uplink::executable_in(package, &settings.agent.package_binary)?,
+        None => settings.agent.executable.clone(),
+    };
+    let enabled = |bit| settings.capabilities.has(bit);
+    let mut telemetry = TelemetrySettings::default();
+    telemetry.metrics = accepted.own_metrics.filter(|_| enabled(Bit::ReportsOwnMetrics));
+    telemetry.traces = accepted.own_traces.filter(|_| enabled(Bit::ReportsOwnTraces));
+    telemetry.logs = accepted.own_logs.filter(|_| enabled(Bit::ReportsOwnLogs));
+    let remote = storage.remote_config()?.filter(|_| enabled(Bit::AcceptsRemoteConfig));
+    let status = saved.and_then(|saved| saved.remote_config).map(|config| config.status);
+    let desired = Desired { remote, telemetry, executable, instance_uid, fallback: false };
+    Ok((desired, status == Some(RemoteConfigStatuses::Applying)))
+}
+
+fn new_uid() -> Result<InstanceUid, String> {
+    let mut random = [0; 10];
+    getrandom::fill(&mut random).map_err(|error| format!("cannot generate an instance_uid: {error}"))?;
+    Ok(InstanceUid::generate(description::unix_nanos() / 1_000_000, random))
+}

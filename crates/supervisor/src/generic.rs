@@ -1,0 +1,59 @@
+//! Generic mode, for programs without OpAMP: their configuration files and network health checks.
+
+use opamp_proto::wire;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use url::{Position, Url};
+
+use crate::plan::{Desired, Files};
+use crate::settings::Generic;
+
+/// The local files, overlaid with the remote ones. `None` while a remote file has no local default.
+pub(crate) fn compose(mode: &Generic, desired: &Desired) -> Result<Option<Files>, String> {
+    let mut remote = Files::new();
+    for (name, file) in desired.remote_files() {
+        let allowed = mode.remote_files.iter().find(|allowed| name.is_empty() || name == *allowed);
+        let allowed = allowed.ok_or_else(|| {
+            let names = mode.remote_files.join(", ");
+            format!("refused by the supervisor's allow list: {name:?} is not in agent.remote_files [{names}]")
+        })?;
+        if remote.insert(allowed.clone(), file.body.clone()).is_some() {
+            return Err(format!("{allowed:?} was offered twice, once as the unnamed file"));
+        }
+    }
+    let runnable = !remote.is_empty() || mode.remote_files.iter().all(|name| mode.files.contains_key(name));
+    Ok(runnable.then(|| mode.files.clone().into_iter().chain(remote).collect()))
+}
+
+/// The files that the server may manage. Other local files can hold secrets and stay on the machine.
+pub(crate) fn effective_config(mode: &Generic, desired: &Desired) -> wire::AgentConfigMap {
+    let mut config_map: std::collections::BTreeMap<_, _> =
+        desired.remote_files().map(|(name, file)| (name.clone(), file.clone())).collect();
+    if config_map.is_empty() {
+        let defaults = mode.files.iter().filter(|(name, _)| mode.remote_files.contains(name));
+        config_map.extend(defaults.map(|(name, body)| {
+            (name.clone(), wire::AgentConfigFile { body: body.clone(), ..Default::default() })
+        }));
+    }
+    wire::AgentConfigMap { config_map }
+}
+
+pub(crate) async fn check_tcp(address: &str) -> Result<TcpStream, String> {
+    TcpStream::connect(address).await.map_err(|error| format!("cannot connect to {address}: {error}"))
+}
+
+/// Healthy if a GET returns a status from 200 to 399.
+pub(crate) async fn check_http(url: &Url) -> Result<(), String> {
+    let address = format!("{}:{}", url.host_str().unwrap_or_default(), url.port().unwrap_or(80));
+    let (target, mut stream) = (&url[Position::BeforePath..Position::AfterQuery], check_tcp(&address).await?);
+    let request = format!("GET {target} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let failed = |error| format!("GET {target}: {error}");
+    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    let mut line = String::new();
+    BufReader::new(stream.take(1024)).read_line(&mut line).await.map_err(failed)?;
+    match line.split_whitespace().nth(1).and_then(|code| code.parse::<u16>().ok()) {
+        Some(200..400) => Ok(()),
+        Some(code) => Err(format!("GET {target} returned {code}")),
+        None => Err(format!("GET {target} got no HTTP response")),
+    }
+}

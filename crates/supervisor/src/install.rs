@@ -1,0 +1,230 @@
+//! `muster supervisor install`: a user, a supervisor.yaml and a hardened systemd unit.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::settings::{Settings, Sources};
+use crate::user;
+
+const NAME: &str = "muster-supervisor";
+const CONFIG: &str = "/etc/muster-supervisor/supervisor.yaml";
+const CA: &str = "/etc/muster-supervisor/ca.pem";
+const ENVIRONMENT: &str = "/etc/muster-supervisor/environment";
+const UNIT: &str = "/etc/systemd/system/muster-supervisor.service";
+const STATE: &str = "/var/lib/muster-supervisor";
+
+/// What to install.
+pub struct Install {
+    /// The OpAMP endpoint.
+    pub server: String,
+    /// The enrolment token.
+    pub token: String,
+    /// The server's CA, if the system does not trust it.
+    pub ca_pem: Option<String>,
+    /// The Collector; by default `otelcol-contrib` or `otelcol` from `PATH`.
+    pub executable: Option<PathBuf>,
+    /// Lets the server change the configuration and restart the Collector.
+    pub accept_remote_config: bool,
+    /// Paths that a remote configuration may name, besides the defaults.
+    pub allow_paths: Vec<String>,
+    /// Minisign public keys. With any, signed upgrades are accepted.
+    pub package_keys: Vec<String>,
+    /// Replaces an existing supervisor.yaml.
+    pub force: bool,
+    /// Only writes the files, below this directory.
+    pub root: Option<PathBuf>,
+}
+
+/// The generated settings refer to two files that are not written yet.
+impl Sources for Install {
+    fn env(&self, _: &str) -> Option<String> {
+        Some(self.token.clone())
+    }
+
+    fn read(&self, _: &Path) -> std::io::Result<Vec<u8>> {
+        Ok(self.ca_pem.clone().unwrap_or_default().into_bytes())
+    }
+}
+
+impl Install {
+    /// Installs, enables and starts the unit. Returns what it did, one line each. Running it again is safe.
+    pub fn run(&self) -> Result<Vec<String>, String> {
+        let config = self.config(&self.collector()?);
+        self.check(&config)?;
+        let program = std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?;
+        let account = if self.root.is_none() { Some(prepare_system()?) } else { None };
+        let group = account.as_ref().map(|user| user.gid.as_raw());
+        let mut done = Vec::new();
+        if self.force || !self.path(CONFIG).exists() {
+            done.push(self.write(CONFIG, &config, 0o640, group)?);
+        } else {
+            done.push(format!("Kept {CONFIG}; --force replaces it"));
+        }
+        if let Some(ca) = &self.ca_pem {
+            done.push(self.write(CA, &format!("{}\n", ca.trim_end()), 0o644, None)?);
+        }
+        done.push(self.write(ENVIRONMENT, &self.environment(), 0o600, None)?);
+        done.push(self.write(UNIT, &unit(&program), 0o644, None)?);
+        if account.is_some() {
+            execute("systemctl", &["daemon-reload"])?;
+            execute("systemctl", &["enable", "--quiet", NAME])?;
+            execute("systemctl", &["restart", NAME])?;
+            done.push(format!("Started {NAME}.service; follow it with: journalctl -fu {NAME}"));
+        }
+        Ok(done)
+    }
+
+    fn check(&self, config: &str) -> Result<(), String> {
+        if self.token.is_empty() || !self.token.chars().all(|c| c.is_ascii_graphic()) {
+            return Err(
+                "OPAMP_TOKEN must be an enrolment token; create one with `muster tokens create`".to_owned()
+            );
+        }
+        opamp_client::Endpoint::parse(&self.server).map_err(|error| format!("--server: {error}"))?;
+        if !self.package_keys.is_empty() {
+            let packages = opamp_client::Packages::signed_by(STATE, &self.package_keys);
+            packages.map_err(|error| format!("--package-key: {error}"))?;
+        }
+        Settings::parse(config.as_bytes(), self).map(drop)
+    }
+
+    fn collector(&self) -> Result<PathBuf, String> {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let search =
+            |name| std::env::split_paths(&path).map(|directory| directory.join(name)).find(|it| it.is_file());
+        match &self.executable {
+            Some(given) if !given.is_file() => Err(format!("--executable: {} not found", given.display())),
+            Some(given) => std::path::absolute(given).map_err(|error| error.to_string()),
+            None => search("otelcol-contrib").or_else(|| search("otelcol")).ok_or_else(|| {
+                "no otelcol-contrib or otelcol in PATH; install a Collector, or add --executable PATH"
+                    .to_owned()
+            }),
+        }
+    }
+
+    fn config(&self, executable: &Path) -> String {
+        let quote = |text: &str| format!("'{}'", text.replace('\'', "''").replace('$', "$$"));
+        let list = |items: &[String]| items.iter().map(|item| quote(item)).collect::<Vec<_>>().join(", ");
+        let (server, executable) = (quote(&self.server), quote(&executable.to_string_lossy()));
+        let tls = self.ca_pem.as_ref().map(|_| format!("  tls:\n    ca_file: {CA}\n")).unwrap_or_default();
+        let defaults =
+            ["/var/log", "/etc/otelcol", "/etc/otelcol-contrib", "/var/lib/muster-supervisor/data"];
+        let paths = list(&[&defaults.map(str::to_owned), &self.allow_paths[..]].concat());
+        let (remote, packages, keys) =
+            (self.accept_remote_config, !self.package_keys.is_empty(), list(&self.package_keys));
+        format!(
+            "# After a change: systemctl restart {NAME}
+server:
+  endpoint: {server}
+  headers:
+    Authorization: Bearer ${{env:OPAMP_TOKEN}}
+{tls}capabilities:
+  accepts_remote_config: {remote}
+  accepts_restart_command: {remote}
+  accepts_opamp_connection_settings: {remote}
+  accepts_packages: {packages}
+  reports_available_components: true
+agent:
+  executable: {executable}
+  passthrough_logs: true
+  package:
+    public_keys: [{keys}]
+# What a remote configuration may read, write and run. The server cannot change this.
+allow:
+  paths: [{paths}]
+  executables: []
+storage:
+  directory: {STATE}
+"
+        )
+    }
+
+    fn environment(&self) -> String {
+        let proxies = outbound::proxy::VARIABLES.as_flattened().iter();
+        let proxies = proxies.filter_map(|name| Some((*name, std::env::var(name).ok()?)));
+        let line = |(name, value): (&str, String)| {
+            format!("{name}=\"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\""))
+        };
+        [("OPAMP_TOKEN", self.token.clone())].into_iter().chain(proxies).map(line).collect()
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.root.as_deref().unwrap_or(Path::new("/")).join(path.trim_start_matches('/'))
+    }
+
+    fn write(&self, path: &str, text: &str, mode: u32, group: Option<u32>) -> Result<String, String> {
+        let path = self.path(path);
+        let write = || {
+            let directory = path.parent().unwrap_or(&path);
+            if !directory.exists() {
+                fs::create_dir_all(directory)?;
+                fs::set_permissions(directory, fs::Permissions::from_mode(0o755))?;
+            }
+            let mut file = tempfile::NamedTempFile::new_in(directory)?;
+            file.write_all(text.as_bytes())?;
+            chown(file.path(), None, group)?;
+            file.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
+            file.persist(&path)?.sync_all()
+        };
+        write().map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        Ok(format!("Wrote {}", path.display()))
+    }
+}
+
+/// Checks for root and systemd, and creates the user.
+fn prepare_system() -> Result<user::Account, String> {
+    if !nix::unistd::Uid::effective().is_root() {
+        return Err("installing the supervisor needs root".to_owned());
+    }
+    if !Path::new("/run/systemd/system").exists() {
+        return Err(
+            "systemd is not running; run `muster supervisor --config FILE` from your init system".to_owned()
+        );
+    }
+    if user::find(NAME).is_err() {
+        let shell = "--shell=/usr/sbin/nologin";
+        execute(
+            "useradd",
+            &["--system", "--user-group", "--no-create-home", "--home-dir", STATE, shell, NAME],
+        )?;
+    }
+    user::find(NAME)
+}
+
+fn execute(program: &str, args: &[&str]) -> Result<(), String> {
+    let failed = |reason: &str| format!("`{program} {}` failed: {}", args.join(" "), reason.trim());
+    let output = Command::new(program).args(args).output().map_err(|error| failed(&error.to_string()))?;
+    if output.status.success() { Ok(()) } else { Err(failed(&String::from_utf8_lossy(&output.stderr))) }
+}
+
+fn unit(program: &Path) -> String {
+    let program = program.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%");
+    format!(
+        "[Unit]
+Description=Muster supervisor
+After=network.target
+StartLimitIntervalSec=0
+
+[Service]
+User={NAME}
+EnvironmentFile={ENVIRONMENT}
+ExecStart=\"{program}\" supervisor --config {CONFIG}
+Restart=always
+RestartSec=2
+# The supervisor stops the agent itself.
+KillMode=mixed
+StateDirectory={NAME} {NAME}/data
+StateDirectoryMode=0700
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=yes
+PrivateTmp=yes
+
+[Install]
+WantedBy=multi-user.target
+"
+    )
+}

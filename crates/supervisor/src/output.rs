@@ -1,0 +1,115 @@
+//! The agent's output: written to a rotated log or passed through, with its last lines kept for error messages.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, PipeReader, Read as _, Write as _};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use agent_config::redact::{abbreviate, redact_message};
+
+const MAX_LOG_BYTES: u64 = 10 << 20;
+/// Longer lines are split.
+const MAX_LINE_BYTES: u64 = 16 << 10;
+const TAIL_LINES: usize = 12;
+/// Leaves room for the reason within the client's limit of 4,096 bytes for an error.
+const TAIL_BYTES: usize = 2800;
+
+/// The last lines of a process.
+#[derive(Clone, Default)]
+pub(crate) struct Tail(Arc<Mutex<VecDeque<String>>>);
+
+impl Tail {
+    fn push(&self, line: &str) {
+        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if lines.len() == TAIL_LINES {
+            lines.pop_front();
+        }
+        lines.push_back(line.to_owned());
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    /// Appends the newest lines that fit, with secrets masked.
+    pub(crate) fn explain(&self, reason: &str) -> String {
+        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut output = String::new();
+        for line in lines.iter().rev().map(|line| abbreviate(&redact_message(line), TAIL_BYTES / 2)) {
+            if output.len() + line.len() > TAIL_BYTES {
+                break;
+            }
+            output = format!("\n{line}{output}");
+        }
+        if output.is_empty() { reason.to_owned() } else { format!("{reason}; last output:{output}") }
+    }
+}
+
+/// Calls `sink` with each line until the pipe closes. Blocks.
+pub(crate) fn pump(pipe: PipeReader, tail: &Tail, mut sink: impl FnMut(&str)) {
+    let (mut reader, mut bytes) = (BufReader::new(pipe), Vec::new());
+    while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes).is_ok_and(|count| count > 0) {
+        let line = String::from_utf8_lossy(&bytes);
+        if !line.trim().is_empty() {
+            tail.push(line.trim_end());
+        }
+        sink(&line);
+        bytes.clear();
+    }
+}
+
+/// `agent.log` and one older generation, or standard output.
+pub(crate) struct Log {
+    path: Option<PathBuf>,
+    open: Option<(File, u64)>,
+}
+
+impl Log {
+    pub(crate) fn new(path: Option<PathBuf>) -> Self {
+        Self { path, open: None }
+    }
+
+    pub(crate) fn write(&mut self, text: &str) -> io::Result<()> {
+        let Some(path) = &self.path else { return io::stdout().write_all(text.as_bytes()) };
+        let (mut file, size) = match self.open.take() {
+            Some(open) => open,
+            None => {
+                let file = File::options().create(true).append(true).open(path)?;
+                let size = file.metadata()?.len();
+                (file, size)
+            }
+        };
+        file.write_all(text.as_bytes())?;
+        let size = size + text.len() as u64;
+        if size >= MAX_LOG_BYTES {
+            return fs::rename(path, path.with_extension("log.1"));
+        }
+        self.open = Some((file, size));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tail_is_bounded_ends_with_the_last_line_and_masks_secrets() {
+        let tail = Tail::default();
+        (0..100).for_each(|_| tail.push(&"noise ".repeat(500)));
+        tail.push("cannot connect to postgres://app:hunter2@db/orders");
+        let text = tail.explain("exited");
+        assert!(text.len() < 3000 && text.ends_with("@db/orders") && !text.contains("hunter2"), "{text}");
+    }
+
+    #[test]
+    fn the_log_keeps_two_generations() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut log = Log::new(Some(folder.path().join("agent.log")));
+        let line = "x".repeat(1 << 20);
+        (0..25).for_each(|_| log.write(&line).unwrap());
+        let size = |name| folder.path().join(name).metadata().unwrap().len() >> 20;
+        assert_eq!((size("agent.log"), size("agent.log.1")), (5, 10));
+    }
+}
