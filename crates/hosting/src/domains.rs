@@ -112,9 +112,11 @@ impl Ingress {
         decide: impl FnOnce(&IngressRows) -> Result<Changes, E>,
     ) -> Result<(), E> {
         let _exclusive = self.snapshot.lock().await;
-        let (writes, entry) = decide(&self.store.ingress().await?)?;
+        let rows = self.store.ingress().await?;
+        let (writes, entry) = decide(&rows)?;
         if !writes.is_empty() {
             self.invalidate();
+            certificates::raise_failures(&self.store, &rows, &writes).await?;
             self.store.write_ingress(writes, entry).await?;
         }
         Ok(())

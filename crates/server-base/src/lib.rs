@@ -1,5 +1,5 @@
 //! What the fleet and hosting products share on the server: authentication, the audit log, the CA, sealed secrets,
-//! events, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
+//! events, webhooks, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
 
 mod audit;
 pub mod auth;
@@ -11,6 +11,7 @@ pub mod http;
 pub mod random;
 pub mod secrets;
 pub mod tasks;
+mod webhooks;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -30,6 +31,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .routes(routes!(blobs::put))
         .routes(routes!(events::routes::follow))
         .merge(auth::routes::router())
+        .merge(webhooks::routes::router())
 }
 
 /// Starts the shared background tasks. They end when the server stops.
@@ -37,6 +39,7 @@ pub fn start(context: &Context) {
     context.spawn(events::task::run(context.hub.clone()));
     context.spawn(auth::task::run(context.store.clone()));
     context.spawn(blobs::expire(context.store.clone()));
+    context.spawn(webhooks::run(context.clone()));
     if let Some(certificates) = context.certificates.clone() {
         context.spawn(ca::task::run(certificates));
     }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use scheduler::failover::Monitor;
+use scheduler::failover::{Monitor, Stage};
+use serde_json::json;
 use server_base::tasks::every;
 use server_base::{clock, lock};
+use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
 use crate::live::usage;
@@ -38,6 +40,16 @@ async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result
         services.live.connected().iter().for_each(|id| services.live.state_changed(id));
     }
     for id in hosts.into_iter().filter(|id| before.stage(id) != after.stage(id)) {
+        let is_offline = |monitor: &Monitor| monitor.stage(id).is_some_and(|it| it != Stage::Silent);
+        if is_offline(after)
+            && !is_offline(before)
+            && let Some(host) = services.store.host(id.as_str()).await?
+        {
+            let text = format!("Host {} is offline.", host.name);
+            let data = json!({"host": host.name, "host_id": id.as_str()});
+            let event = Event { kind: EventKind::HostOffline, text, data };
+            services.store.raise_event(event, clock::now()).await?;
+        }
         let failed_over = after.is_failed_over(id);
         if failed_over != before.is_failed_over(id)
             && let Some(host) = services.store.host(id.as_str()).await?

@@ -12,11 +12,14 @@ use serde_json::json;
 use server_base::clock;
 use server_base::secrets::Sealer;
 use store::hosting::ingress::{IngressRows, IngressWrite};
+use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, SealedSecret, Store, StoreError};
 
 use super::Changes;
 
 const ACCOUNT_KEY: &str = "acme-account-key";
+/// A DNS record takes time to propagate, so webhooks hear only of this failed check.
+const REPORTED_CHECK: u32 = 5;
 
 /// The ACME account. Its key lives on the server, so it outlives any primary.
 #[derive(Debug)]
@@ -70,6 +73,26 @@ pub(super) fn to_write(decision: Decision) -> IngressWrite {
         Decision::Forget(name) => IngressWrite::RemoveOrder(name),
         Decision::Discard(id) => IngressWrite::RemoveCertificate(id),
     }
+}
+
+/// Tells webhooks of the failed attempts among `writes`.
+pub(super) async fn raise_failures(
+    store: &Store,
+    rows: &IngressRows,
+    writes: &[IngressWrite],
+) -> Result<(), StoreError> {
+    for write in writes {
+        if let IngressWrite::PutOrder(new @ Order { name, error: Some(reason), .. }) = write
+            && let Some(old) = rows.orders.iter().find(|it| it.name == *name)
+            && (new.ca_failures > old.ca_failures
+                || (new.check_failures == REPORTED_CHECK && old.check_failures < REPORTED_CHECK))
+        {
+            let text = format!("Cannot obtain a certificate for {name}: {reason}");
+            let data = json!({"domain": name, "reason": reason});
+            store.raise_event(Event { kind: EventKind::CertificateFailed, text, data }, clock::now()).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Validates a certificate and seals its key.

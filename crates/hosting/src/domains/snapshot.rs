@@ -70,6 +70,7 @@ impl Snapshot {
             };
             let writes: Vec<_> = world.decide(now).into_iter().map(certificates::to_write).collect();
             if !writes.is_empty() {
+                certificates::raise_failures(store, &rows, &writes).await?;
                 store.write_ingress(writes, None).await?;
                 continue;
             }

@@ -1,8 +1,79 @@
-//! Commands.
+//! `muster webhooks`.
 
+use api::webhooks::{NewWebhook, Webhook, WebhookDelivery};
+
+use super::consent::confirm;
+use super::runtime;
 use crate::cli::Global;
-use crate::failure::Failure;
+use crate::cli::webhooks::{NamedWebhook, WebhooksArgs, WebhooksVerb};
+use crate::context::client;
+use crate::failure::{Failure, Kind};
+use crate::output::{self, safe};
 
-pub(crate) fn webhooks(_args: crate::cli::webhooks::WebhooksArgs, _global: &Global) -> Result<(), Failure> {
-    Ok(())
+/// Lists, creates, tests and removes webhooks.
+pub(crate) fn webhooks(args: WebhooksArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(run(args.verb, global))
+}
+
+async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        WebhooksVerb::List { output, connection } => {
+            let list = client(&connection, global)?.webhooks().await?;
+            let table =
+                || output::table(&["name", "origin", "events", "last delivery"], list.items.iter().map(row));
+            output::value(output.format, &list, table, || {
+                list.items.iter().map(|it| it.name.clone()).collect()
+            })
+        }
+        WebhooksVerb::Create { name, target, events, output, connection } => {
+            let url = match target.as_str() {
+                "-" => std::io::read_to_string(std::io::stdin()).map_err(|error| Failure::of(&error))?,
+                _ => target,
+            };
+            let new = NewWebhook { name, url: url.trim().to_owned(), events };
+            let created = client(&connection, global)?.create_webhook(&new).await?;
+            let table = || {
+                let (secret, name) = (safe(&created.secret), &new.name);
+                format!(
+                    "{secret}\nThis signing secret is shown once. Send a test with: muster webhooks test {name}"
+                )
+            };
+            output::value(output.format, &created, table, || vec![created.secret.clone()])
+        }
+        WebhooksVerb::Test(NamedWebhook { name, output, connection }) => {
+            let sent = client(&connection, global)?.test_webhook(&name).await?;
+            let line = || format!("Test event {}: {}", safe(&sent.id), safe(&sent.state));
+            output::value(output.format, &sent, line, || vec![sent.id.clone()])?;
+            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, safe(&error))))
+        }
+        WebhooksVerb::Deliveries(NamedWebhook { name, output, connection }) => {
+            let list = client(&connection, global)?.webhook_deliveries(&name).await?;
+            let head = ["time", "event", "state", "attempts", "next attempt", "text"];
+            let table = || output::table(&head, list.items.iter().map(delivery_row));
+            output::value(output.format, &list, table, || list.items.iter().map(|it| it.id.clone()).collect())
+        }
+        WebhooksVerb::Rm { name, yes, connection } => {
+            let client = client(&connection, global)?;
+            if !yes {
+                confirm(&format!("Remove webhook {} and its pending deliveries.", safe(&name)))?;
+            }
+            client.delete_webhook(&name).await?;
+            output::line(&format!("Webhook {} removed.", safe(&name)))
+        }
+    }
+}
+
+fn row(it: &Webhook) -> Vec<String> {
+    let events = if it.events.is_empty() { "all".to_owned() } else { it.events.join(",") };
+    let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), state);
+    vec![safe(&it.name), safe(&it.origin), safe(&events), last]
+}
+
+fn delivery_row(it: &WebhookDelivery) -> Vec<String> {
+    let next = it.next_attempt_at.clone().unwrap_or_default();
+    vec![it.created_at.clone(), safe(&it.event), state(it), it.attempts.to_string(), next, safe(&it.text)]
+}
+
+fn state(it: &WebhookDelivery) -> String {
+    safe(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
 }

@@ -13,6 +13,7 @@ use crate::audit::{AuditEntry, record};
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::version::Expected;
+use crate::webhooks::{self, Event, EventKind};
 use crate::writer::{Db, Durability};
 
 /// Something that was decided about a project.
@@ -26,6 +27,10 @@ pub enum ProjectWrite {
     Volume(VolumePlace),
     /// A replica is to be.
     Add(Box<Replica>),
+    /// A job run gets its container.
+    AddJob(Box<model::hosting::JobContainer>),
+    /// A job run changes.
+    Task(super::tasks::TaskWrite),
     /// A replica goes on.
     Phase(ReplicaId, Phase),
     /// A replica is another release's as well.
@@ -186,6 +191,12 @@ fn apply(
         }
         ProjectWrite::Volume(place) => insert_volume(db, place)?,
         ProjectWrite::Add(replica) => insert_replica(db, project, replica)?,
+        ProjectWrite::AddJob(job) => {
+            insert_replica(db, project, &job.replica)?;
+            let row = (json::text(&(&job.task_id, &job.command), "job")?, job.replica.id.as_str());
+            db.conn.execute("UPDATE replica SET job = $1 WHERE id = $2", row)?;
+        }
+        ProjectWrite::Task(write) => super::tasks::apply(db, write, now)?,
         ProjectWrite::Phase(id, phase) => {
             let sql = "UPDATE replica SET phase = ?2, phase_since = ?3 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute((id.as_str(), phase.as_str(), now.0))?;
@@ -222,6 +233,9 @@ fn advance(
     reason: Option<&str>,
     now: UnixMillis,
 ) -> Result<(), StoreError> {
+    if state == DeploymentState::RollingBack {
+        raise_failure(db, id, reason.unwrap_or_default(), now)?;
+    }
     let finished = state.is_over().then_some(now.0);
     let sql =
         "UPDATE deployment SET state = ?2, reason = coalesce(?3, reason), finished_at = ?4 WHERE id = ?1";
@@ -247,6 +261,18 @@ fn advance(
             .execute((id.0, state.as_str()))?;
     }
     Ok(())
+}
+
+/// Sends only the first line of the reason: the rest quotes container logs.
+fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -> Result<(), StoreError> {
+    let sql = "SELECT p.name FROM deployment d JOIN project p ON p.id = d.project_id
+               WHERE d.id = $1 AND d.state = 'running'";
+    let project = json::first(&mut db.conn.prepare_cached(sql)?, [id.0], |row| Ok(row.get::<_, String>(0)?))?;
+    let Some(project) = project else { return Ok(()) };
+    let (id, reason) = (id.0.to_string(), reason.lines().next().unwrap_or_default());
+    let text = format!("Deployment {id} of {project} failed and is rolling back: {reason}");
+    let data = serde_json::json!({"deployment": id, "project": project, "reason": reason});
+    webhooks::raise(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
 }
 
 fn insert_network(db: &Db<'_>, place: &NetworkPlace) -> Result<(), StoreError> {
