@@ -100,11 +100,11 @@ fn pairs(offered: &ConfigFiles, effective: &BTreeMap<String, AgentConfigFile>) -
 type Root = Option<Arc<Node>>;
 
 /// `None`: it cannot be read. It was checked when it was written, so this build knows less than that one.
-fn read_offered(file: &ConfigFile, budget: &mut Budget) -> Option<Root> {
+pub(crate) fn read_offered(file: &ConfigFile, budget: &mut Budget) -> Option<Root> {
     document::read(file.format(), &file.body, 0, budget).ok().map(|document| document.root)
 }
 
-fn read_effective(name: &str, file: &AgentConfigFile, budget: &mut Budget) -> Option<Root> {
+pub(crate) fn read_effective(name: &str, file: &AgentConfigFile, budget: &mut Budget) -> Option<Root> {
     let body = std::str::from_utf8(&file.body).ok()?;
     match Format::of(name, &file.content_type) {
         // Strict: the lenient reader parses repeatedly, which agents must not be able to trigger.

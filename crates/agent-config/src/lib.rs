@@ -9,6 +9,7 @@ pub mod diff;
 pub mod document;
 pub mod drift;
 pub mod files;
+pub mod graph;
 mod merge;
 pub mod redact;
 pub mod secret;

@@ -1,8 +1,15 @@
 //! /api/v1/assignments: which agents get which configuration, rollouts to another revision, the preview of what
 //! would happen, and overrides of single agents. The files themselves are [`crate::configs`].
 
+mod staged;
+
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
+
+pub use self::staged::{
+    RolloutPoint, RolloutStage, RolloutStrategy, RolloutTimeline, StagedAssignment, StagedPatch,
+    StagedPreview, StagedRevision,
+};
 
 /// Query of `GET /assignments`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
@@ -44,7 +51,7 @@ pub struct Assignment {
     pub selector: String,
     /// The matching assignment with the highest priority wins; ties go to the older one.
     pub priority: i32,
-    /// `rolling`, `paused`, `done`, `aborted` or `clearing`.
+    /// `rolling`, `paused`, `done`, `aborted`, `clearing`, `rolling back` or `rolled back`.
     pub state: String,
     /// The target revision during a rollout, otherwise the settled revision.
     pub revision: u32,
@@ -52,7 +59,7 @@ pub struct Assignment {
     pub settled_revision: Option<u32>,
     /// Batch size, as a percentage of eligible agents (1 to 100).
     pub batch_percent: u32,
-    /// Why the rollout is paused; `null` unless `paused`.
+    /// Why the rollout is paused, or was aborted or rolled back.
     pub pause: Option<Pause>,
     /// Rollout progress.
     pub progress: Progress,
@@ -96,6 +103,15 @@ pub struct AssignmentStatus {
     /// For a package, the version of `revision`.
     #[serde(default)]
     pub version: Option<String>,
+    /// The defaults for its rollouts; only the fields that were set.
+    #[serde(default)]
+    pub strategy: RolloutStrategy,
+    /// The strategy of the current or last rollout, with every field.
+    #[serde(default)]
+    pub rollout_strategy: RolloutStrategy,
+    /// Where that rollout stands.
+    #[serde(default)]
+    pub stage: RolloutStage,
 }
 
 impl std::ops::Deref for AssignmentStatus {
@@ -109,7 +125,8 @@ impl std::ops::Deref for AssignmentStatus {
 /// Why a rollout is paused.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pause {
-    /// `failed`, `health lost`, `no answer`, `left` or `operator`.
+    /// `failed`, `health lost`, `no answer`, `left`, `restart loop`, `disconnected`, `telemetry`, `no canary` or
+    /// `operator`.
     pub kind: String,
     /// The instance_uid of the agent that stopped it.
     pub agent: Option<String>,

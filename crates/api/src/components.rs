@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::assignments::Preview;
+use crate::assignments::{Preview, RolloutStrategy};
 
 /// Response of `POST /assignments/preview`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -14,6 +14,12 @@ pub struct CheckedPreview {
     /// Who could not run it.
     #[serde(default)]
     pub missing_components: MissingComponents,
+    /// The number of agents in each stage.
+    #[serde(default)]
+    pub stages: Vec<u64>,
+    /// The strategy that the rollout would have, with every field.
+    #[serde(default)]
+    pub strategy: RolloutStrategy,
 }
 
 /// Agents whose build lacks a component that a Collector configuration declares.

@@ -60,6 +60,10 @@ pub struct Destination {
     /// The URL. Optional for `opamp`, where it defaults to the one that the agent uses.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub endpoint: String,
+    /// For `own_metrics` only, instead of all other fields: send them to this server, for the telemetry gate and the
+    /// pipeline graph.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub this_server: bool,
     /// Request headers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,

@@ -1,1 +1,73 @@
-//! Collector pipelines and throughput.
+//! A Collector's pipelines as a graph, with component health, throughput and the changes of a revision.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Response of `GET /agents/{uid}/pipelines` and `GET /configs/{name}/pipelines`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PipelineGraph {
+    /// Up to 200 pipelines; empty unless this is a Collector configuration.
+    pub pipelines: Vec<Pipeline>,
+    /// When the agent last sent its own metrics to the server, RFC 3339; `null` if not in the last 10 minutes.
+    pub metrics_at: Option<String>,
+}
+
+/// Data flows from every receiver through the processors, in order, to every exporter.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Pipeline {
+    /// Such as `traces/backend`.
+    pub name: String,
+    /// `traces`, `metrics`, `logs` or `profiles`.
+    pub signal: String,
+    /// `added`, `removed` or `changed` by the revision.
+    pub change: Option<String>,
+    /// As reported by the agent.
+    pub health: Option<PipelineHealth>,
+    /// Receivers, and connectors from other pipelines.
+    pub receivers: Vec<PipelineNode>,
+    /// Processors.
+    pub processors: Vec<PipelineNode>,
+    /// Exporters, and connectors to other pipelines.
+    pub exporters: Vec<PipelineNode>,
+}
+
+/// A component in a pipeline.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PipelineNode {
+    /// Such as `otlp/backend`.
+    pub id: String,
+    /// `receiver`, `processor`, `exporter` or `connector`.
+    pub kind: String,
+    /// `added` to or `removed` from this pipeline by the revision, or `changed` in its settings.
+    pub change: Option<String>,
+    /// As reported by the agent.
+    pub health: Option<PipelineHealth>,
+    /// For the pipeline's signal. Pipelines of one signal that share a component share its counts.
+    pub throughput: Option<Throughput>,
+}
+
+/// The health of a pipeline or component.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PipelineHealth {
+    /// Whether it works.
+    pub healthy: bool,
+    /// The agent's own status text.
+    pub status: String,
+    /// The last error, with secrets masked.
+    pub error: Option<String>,
+}
+
+/// Spans, metric points or log records per second, between the agent's last two reports.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Throughput {
+    /// Taken in by a receiver or processor.
+    pub accepted: f64,
+    /// Refused by a receiver.
+    pub refused: f64,
+    /// Passed on by a processor or exporter.
+    pub sent: f64,
+    /// Dropped by an exporter.
+    pub failed: f64,
+    /// The size of an exporter's queue, in the queue's own unit.
+    pub queued: u64,
+}

@@ -16,6 +16,7 @@ mod failures;
 mod live;
 mod missing_components;
 mod offers;
+pub(crate) mod own_metrics;
 mod placed;
 mod plan;
 mod preview;
@@ -29,8 +30,9 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use model::assignment::rollout::Status;
 use model::assignment::{Damper, Standing};
-use model::{ConfigState, Place, Slot};
+use model::{AssignmentId, ConfigState, Place, Slot};
 use opamp_proto::InstanceUid;
 use rejections::Rejections;
 use server_base::events::Hub;
@@ -80,6 +82,9 @@ pub(crate) struct Configs {
     pub(crate) failures: Failures,
     rejections: Rejections,
     offers: offers::Common,
+    /// What the rollouts under way last said about themselves.
+    statuses: Mutex<HashMap<AssignmentId, Status>>,
+    telemetry: crate::telemetry::Telemetry,
     wake: Notify,
 }
 
@@ -103,6 +108,8 @@ impl Configs {
             failures: Failures::default(),
             rejections,
             offers: offers::Common::new(settings.public_tls, settings.server_ca.clone()),
+            statuses: Mutex::default(),
+            telemetry: Default::default(),
             wake: Notify::new(),
         })
     }

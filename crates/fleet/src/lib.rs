@@ -14,6 +14,7 @@ mod packages;
 mod restarts;
 mod runtime;
 mod targets;
+mod telemetry;
 mod trust;
 
 use utoipa_axum::router::OpenApiRouter;

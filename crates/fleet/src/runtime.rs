@@ -106,6 +106,7 @@ impl Runtime {
         };
         let server = Server::new(endpoint, protocol_settings(&settings));
         crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
+        crate::configs::own_metrics::mount(&server);
         Ok(Self { settings, store, server, credentials, census, hub, configs })
     }
 

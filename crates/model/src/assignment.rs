@@ -2,7 +2,7 @@
 //! rollout brings it from one revision to another in batches. Pure: who is asked for, and what an answer means.
 //!
 //! Reading order: this file for the nouns, [`desired`] for what one agent gets, [`standing`] for how far it is,
-//! [`rollout`] for who is next. Rows are `store`'s, carrying it out is `control-plane`'s.
+//! [`rollout`] for who is next, by a [`strategy`] and the gate in [`delivery`]. `store` has the rows, `fleet` acts.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,16 +11,19 @@ use crate::selector::Selector;
 use crate::time::UnixMillis;
 
 pub mod damper;
+pub mod delivery;
 pub mod desired;
 pub mod rollout;
 pub mod slot;
 pub mod standing;
+pub mod strategy;
 
 pub use damper::Damper;
 pub use desired::{By, Desired, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
 pub use standing::{ConfigState, Held, Place, Standing};
+pub use strategy::Strategy;
 
 /// The number of a configuration in the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -56,11 +59,23 @@ pub enum AssignmentState {
     Aborted,
     /// The assignment is being taken away: agents are offered the empty configuration.
     Clearing,
+    /// A gate failed, and the released agents are returning to their previous revisions.
+    RollingBack,
+    /// They have. Nobody else gets the target.
+    RolledBack,
 }
 
 impl AssignmentState {
     /// All of them.
-    pub const ALL: [Self; 5] = [Self::Rolling, Self::Paused, Self::Done, Self::Aborted, Self::Clearing];
+    pub const ALL: [Self; 7] = [
+        Self::Rolling,
+        Self::Paused,
+        Self::Done,
+        Self::Aborted,
+        Self::Clearing,
+        Self::RollingBack,
+        Self::RolledBack,
+    ];
 
     /// The word in API, CLI and database.
     pub const fn as_str(self) -> &'static str {
@@ -70,6 +85,8 @@ impl AssignmentState {
             Self::Done => "done",
             Self::Aborted => "aborted",
             Self::Clearing => "clearing",
+            Self::RollingBack => "rolling back",
+            Self::RolledBack => "rolled back",
         }
     }
 }
@@ -82,13 +99,14 @@ impl fmt::Display for AssignmentState {
 
 /// A word that is no state of an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("use rolling, paused, done, aborted or clearing")]
+#[error("use rolling, paused, done, aborted, clearing, rolling back or rolled back")]
 pub struct UnknownState;
 
 impl FromStr for AssignmentState {
     type Err = UnknownState;
 
     fn from_str(text: &str) -> Result<Self, UnknownState> {
+        let text = text.replace(['_', '-'], " ");
         Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or(UnknownState)
     }
 }
@@ -120,7 +138,15 @@ pub struct Assignment {
     pub batch_size: u64,
     /// How many batches were released.
     pub batches: u32,
-    /// Why it is paused.
+    /// The default strategy of its rollouts.
+    pub strategy: Strategy,
+    /// The strategy of the current or last rollout.
+    pub rollout_strategy: Strategy,
+    /// When that rollout started.
+    pub rollout_started: UnixMillis,
+    /// Whether an operator has approved its next stage.
+    pub approval: ApprovalState,
+    /// Why it is paused or was rolled back.
     pub pause: Option<Fault>,
     /// Who made it.
     pub created_by: String,
@@ -139,6 +165,36 @@ impl Assignment {
     }
 }
 
+/// The approval of a rollout's next stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ApprovalState {
+    /// The current stage has not passed, or needs none.
+    #[default]
+    NotAsked,
+    /// It has passed, and the rollout waits.
+    Pending,
+    /// An operator gave it.
+    Given,
+}
+
+/// What an agent has or had from the server in one slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Given {
+    /// This revision, which may be another resource's.
+    Revision(RevisionId),
+    /// Nothing: the empty configuration, no package, or no own telemetry.
+    Empty,
+    /// Something that the server cannot offer again.
+    Unknown,
+}
+
+impl Given {
+    /// The revision, if it is one.
+    pub const fn revision(self) -> Option<RevisionId> {
+        if let Self::Revision(revision) = self { Some(revision) } else { None }
+    }
+}
+
 /// What a rollout gave to one agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
@@ -152,6 +208,32 @@ pub struct Grant {
     pub forgiven: bool,
     /// When.
     pub at: UnixMillis,
+    /// What a rollback returns it to.
+    pub previous: Given,
+    /// Whether it was rolled back, and is to run `previous`.
+    pub reverted: bool,
+    /// The gate that it failed.
+    pub failure: Option<FaultKind>,
+    /// How it delivered telemetry before.
+    pub baseline: Option<delivery::Baseline>,
+}
+
+impl Grant {
+    /// A grant that knows nothing of the agent's past.
+    pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: UnixMillis) -> Self {
+        let (previous, forgiven, reverted) = (Given::Unknown, false, false);
+        Self { revision, batch, was_healthy, forgiven, at, previous, reverted, failure: None, baseline: None }
+    }
+
+    /// What the agent is to run.
+    pub const fn given(&self) -> Given {
+        if self.reverted { self.previous } else { Given::Revision(self.revision) }
+    }
+
+    /// Whether the agent is part of a rollout to this revision.
+    pub fn is_for(&self, target: RevisionId) -> bool {
+        self.revision == target && !self.reverted
+    }
 }
 
 #[cfg(test)]
@@ -173,6 +255,10 @@ pub(crate) mod tests {
             batch_size: 1,
             rollout_percent: 10,
             batches: 0,
+            strategy: Strategy::default(),
+            rollout_strategy: Strategy::default(),
+            rollout_started: UnixMillis(0),
+            approval: ApprovalState::NotAsked,
             pause: None,
             created_by: "admin".to_owned(),
             created_at: UnixMillis(0),

@@ -82,7 +82,12 @@ fn too_big(limit: usize) -> Refused {
 }
 
 /// Reads and unpacks a body.
-async fn read<B>(headers: &HeaderMap, body: B, limit: usize, held: &mut Held) -> Result<Bytes, Refused>
+pub(crate) async fn read<B>(
+    headers: &HeaderMap,
+    body: B,
+    limit: usize,
+    held: &mut Held,
+) -> Result<Bytes, Refused>
 where
     B: http_body::Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,

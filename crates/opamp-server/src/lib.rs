@@ -32,6 +32,7 @@ pub mod server;
 mod service;
 pub mod settings;
 pub mod traffic;
+mod upload;
 mod visit;
 mod websocket;
 
@@ -46,3 +47,4 @@ pub use seldom::Seldom;
 pub use server::Server;
 pub use service::OpampService;
 pub use settings::Settings;
+pub use upload::{UploadRefusal, UploadSink};

@@ -27,6 +27,7 @@ use crate::seldom::Seldom;
 use crate::service::OpampService;
 use crate::settings::Settings;
 use crate::traffic::Traffic;
+use crate::upload::{Upload, UploadRefusal, UploadSink};
 use crate::visit;
 use crate::websocket::Codec;
 
@@ -60,6 +61,7 @@ pub(crate) struct Shared<H: Handler> {
     pub(crate) handshakes: Semaphore,
     pub(crate) codec: Codec,
     pub(crate) fallback: OnceLock<Fallback>,
+    pub(crate) upload: OnceLock<Upload<H>>,
     sockets: Mutex<HashMap<usize, Weak<Outbox>>>,
     closing: watch::Sender<bool>,
 }
@@ -78,6 +80,7 @@ impl<H: Handler> Server<H> {
             handshakes: Semaphore::new(settings.max_handshakes),
             codec: Codec::new(&settings),
             fallback: OnceLock::new(),
+            upload: OnceLock::new(),
             sockets: Mutex::default(),
             closing: watch::Sender::new(false),
             settings,
@@ -103,6 +106,23 @@ impl<H: Handler> Server<H> {
             prefix: prefix.into(),
             respond: Box::new(move |request| Box::pin(respond(request))),
         });
+    }
+
+    /// Lets [`Self::serve`] take POST requests for `path`, for example the agents' own telemetry. `accept` sees the
+    /// headers before the body is read; [`Handler::authenticate`] is not called. A body may be gzipped, has at most
+    /// `limit` bytes and counts against [`Settings::max_in_flight`]. Success is an empty protobuf message. Only the
+    /// first call has an effect.
+    pub fn set_upload(
+        &self,
+        path: impl Into<String>,
+        limit: usize,
+        accept: impl Fn(&Self, &http::HeaderMap) -> Result<UploadSink, UploadRefusal> + Send + Sync + 'static,
+    ) {
+        self.shared.upload.get_or_init(|| Upload { path: path.into(), limit, accept: Box::new(accept) });
+    }
+
+    pub(crate) const fn of(shared: Arc<Shared<H>>) -> Self {
+        Self { shared }
     }
 
     /// Accepts connections until `shutdown` resolves. Connections that are open then stay so: see

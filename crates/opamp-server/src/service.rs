@@ -76,6 +76,12 @@ impl<H: Handler> OpampService<H> {
         B::Error: std::fmt::Display,
     {
         if self.check_path && request.uri().path() != self.shared.settings.path {
+            if let Some(upload) =
+                self.shared.upload.get().filter(|upload| upload.path == request.uri().path())
+            {
+                // Boxed, so that it does not enlarge the future of every OpAMP request.
+                return Box::pin(crate::upload::receive(&self.shared, upload, request)).await;
+            }
             let path = &self.shared.settings.path;
             return text(StatusCode::NOT_FOUND, format!("not found; the OpAMP endpoint is {path}"));
         }

@@ -1,15 +1,20 @@
 //! Assignments, what their rollouts granted to single agents, and overrides. Decisions are the control plane's: here
 //! a decision is written whole, in one transaction, or not at all.
 
-use model::assignment::{Fault, FaultKind};
+mod grants;
+mod timeline;
+
+use model::assignment::{ApprovalState, Fault, FaultKind};
 use model::{Assignment, AssignmentId, ConfigId, Grant, RevisionId, Selector, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
 use rusqlite::{Connection, OptionalExtension, Row};
+pub use timeline::RolloutSample;
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::value::{self, signed, unsigned};
+use crate::webhooks::{self, Event};
 use crate::writer::Durability;
 
 /// A change of an assignment. `assignment` is how it is to be, with the version that it was made from.
@@ -23,12 +28,29 @@ pub struct AssignmentChange {
     pub forgive: Vec<InstanceUid>,
     /// Whether all grants are done with: what is settled says it now.
     pub settle: bool,
+    /// Whose grants are deleted.
+    pub revoke: Vec<InstanceUid>,
+    /// Who failed which gate.
+    pub failed: Vec<(InstanceUid, FaultKind)>,
+    /// Whether the grants of the target are rolled back.
+    pub revert: bool,
+    /// What webhooks are told.
+    pub event: Option<Event>,
 }
 
 impl AssignmentChange {
     /// A change of the assignment alone.
     pub const fn of(assignment: Assignment) -> Self {
-        Self { assignment, grant: Vec::new(), forgive: Vec::new(), settle: false }
+        Self {
+            assignment,
+            grant: Vec::new(),
+            forgive: Vec::new(),
+            settle: false,
+            revoke: Vec::new(),
+            failed: Vec::new(),
+            revert: false,
+            event: None,
+        }
     }
 }
 
@@ -48,7 +70,8 @@ pub struct Override {
 const COLUMNS: &str =
     "id, config_id, selector, priority, state, settled_revision, target_revision, batch_percent,
     batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version,
-    coalesce(rollout_percent, batch_percent), (SELECT kind FROM config c WHERE c.id = config_id)";
+    coalesce(rollout_percent, batch_percent), (SELECT kind FROM config c WHERE c.id = config_id),
+    strategy, rollout_strategy, rollout_started_at, approved";
 
 impl Store {
     /// All assignments, the oldest first.
@@ -58,31 +81,6 @@ impl Store {
                 reader.conn.prepare_cached(&format!("SELECT {COLUMNS} FROM assignment ORDER BY id"))?;
             let rows = statement.query_map([], |row| Ok(assignment(row)))?;
             rows.collect::<Result<Vec<_>, _>>()?.into_iter().collect()
-        })
-        .await
-    }
-
-    /// What rollouts granted.
-    pub async fn grants(&self) -> Result<Vec<(AssignmentId, InstanceUid, Grant)>, StoreError> {
-        self.read(|reader| {
-            let mut statement = reader.conn.prepare_cached(
-                "SELECT assignment_id, uid, revision_id, batch, was_healthy, forgiven, granted_at
-                 FROM assignment_grant",
-            )?;
-            let rows = statement.query_map([], |row| {
-                let grant = Grant {
-                    revision: RevisionId(row.get(2)?),
-                    batch: row.get(3)?,
-                    was_healthy: row.get(4)?,
-                    forgiven: row.get(5)?,
-                    at: value::millis(row, 6)?,
-                };
-                Ok((AssignmentId(row.get(0)?), row.get::<_, Vec<u8>>(1)?, grant))
-            })?;
-            rows.map(|row| {
-                row.map_err(StoreError::from).and_then(|(id, uid, grant)| Ok((id, value::uid(&uid)?, grant)))
-            })
-            .collect()
         })
         .await
     }
@@ -116,8 +114,8 @@ impl Store {
             let sql = format!(
                 "INSERT INTO assignment (config_id, selector, priority, state, settled_revision, target_revision,
                      batch_percent, batch_size, batches, pause_kind, pause_agent, pause_text, created_by,
-                     created_at, updated_at, version, rollout_percent)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12)
+                     created_at, updated_at, version, rollout_percent, strategy, rollout_strategy, rollout_started_at)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12, ?13, ?14, ?15)
                  RETURNING {COLUMNS}"
             );
             let values = rusqlite::params![
@@ -133,6 +131,9 @@ impl Store {
                 new.created_by,
                 new.created_at.0,
                 new.rollout_percent,
+ to_json(&new.strategy)?,
+ to_json(&new.rollout_strategy)?,
+ new.rollout_started.0,
             ];
             let made = db.conn.query_row(&sql, values, |row| Ok(assignment(row))).map_err(gone)??;
             audit::record(db, &entry.about(format!("assignment/{}", made.id)))?;
@@ -148,36 +149,14 @@ impl Store {
         change: AssignmentChange,
         entry: AuditEntry,
     ) -> Result<Option<Assignment>, StoreError> {
-        let weight = 1 + change.grant.len() + change.forgive.len();
+        let weight =
+            1 + change.grant.len() + change.forgive.len() + change.failed.len() + change.revoke.len();
         self.write(Durability::Durable, weight, move |db| {
             let Some(changed) = update(db.conn, &change.assignment)? else { return Ok(None) };
             audit::record(db, &entry)?;
-            let id = changed.id.0;
-            if change.settle {
-                db.conn.execute("DELETE FROM assignment_grant WHERE assignment_id = ?1", [id])?;
-            }
-            let mut grant = db.conn.prepare_cached(
-                "INSERT INTO assignment_grant (assignment_id, uid, revision_id, batch, was_healthy, forgiven,
-                     granted_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
-                 ON CONFLICT (assignment_id, uid) DO UPDATE SET revision_id = excluded.revision_id,
-                     batch = excluded.batch, was_healthy = excluded.was_healthy, forgiven = excluded.forgiven,
-                     granted_at = excluded.granted_at",
-            )?;
-            for (uid, to) in &change.grant {
-                let values =
-                    (id, uid.as_bytes(), to.revision.0, to.batch, to.was_healthy, to.forgiven, to.at.0);
-                grant.execute(values)?;
-            }
-            let mut forgive = db.conn.prepare_cached(
-                "INSERT INTO assignment_grant (assignment_id, uid, revision_id, batch, was_healthy, forgiven,
-                     granted_at) VALUES (?1, ?2, ?3, 1, 1, 1, ?4)
-                 ON CONFLICT (assignment_id, uid) DO UPDATE SET forgiven = 1",
-            )?;
-            // A rollout to all at once has no grants: whom it forgives has the only ones.
-            if let Some(target) = changed.target {
-                for uid in &change.forgive {
-                    forgive.execute((id, uid.as_bytes(), target.0, changed.updated_at.0))?;
-                }
+            grants::write(db.conn, &change, &changed)?;
+            if let Some(event) = &change.event {
+                webhooks::raise(db, event, changed.updated_at)?;
             }
             Ok(Some(changed))
         })
@@ -230,7 +209,8 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
     let sql = format!(
         "UPDATE assignment SET selector = ?3, priority = ?4, state = ?5, settled_revision = ?6,
              target_revision = ?7, batch_percent = ?8, batch_size = ?9, batches = ?10, pause_kind = ?11,
-             pause_agent = ?12, pause_text = ?13, updated_at = ?14, rollout_percent = ?15, version = version + 1
+             pause_agent = ?12, pause_text = ?13, updated_at = ?14, rollout_percent = ?15, strategy = ?16,
+             rollout_strategy = ?17, rollout_started_at = ?18, approved = ?19, version = version + 1
          WHERE id = ?1 AND version = ?2 RETURNING {COLUMNS}"
     );
     let pause = to.pause.as_ref();
@@ -250,6 +230,10 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
         pause.map(|fault| fault.text.as_str()),
         to.updated_at.0,
         to.rollout_percent,
+        to_json(&to.strategy)?,
+        to_json(&to.rollout_strategy)?,
+        to.rollout_started.0,
+        (to.approval != ApprovalState::NotAsked).then_some(to.approval == ApprovalState::Given),
     ];
     let mut statement = conn.prepare_cached(&sql)?;
     statement.query_row(values, |row| Ok(assignment(row))).optional().map_err(gone)?.transpose()
@@ -282,6 +266,14 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
         rollout_percent: row.get(17)?,
         batch_size: unsigned(row.get(8)?),
         batches: row.get(9)?,
+        strategy: from_json(&row.get::<_, String>(19)?)?,
+        rollout_strategy: from_json(&row.get::<_, String>(20)?)?,
+        rollout_started: value::millis(row, 21)?,
+        approval: match row.get(22)? {
+            None => ApprovalState::NotAsked,
+            Some(false) => ApprovalState::Pending,
+            Some(true) => ApprovalState::Given,
+        },
         pause: pause(row)?,
         created_by: row.get(13)?,
         created_at: value::millis(row, 14)?,
@@ -292,10 +284,19 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
 
 fn pause(row: &Row<'_>) -> Result<Option<Fault>, StoreError> {
     let Some(kind) = row.get::<_, Option<String>>(10)? else { return Ok(None) };
-    let kind = FaultKind::ALL
-        .into_iter()
-        .find(|known| known.as_str() == kind)
-        .ok_or(StoreError::Corrupt("fault kind"))?;
+    let kind = fault_kind(&kind)?;
     let text = row.get::<_, Option<String>>(12)?.unwrap_or_default();
     Ok(Some(Fault { kind, agent: value::optional_uid(row.get(11)?)?, text }))
+}
+
+fn fault_kind(text: &str) -> Result<FaultKind, StoreError> {
+    FaultKind::ALL.into_iter().find(|known| known.as_str() == text).ok_or(StoreError::Corrupt("fault kind"))
+}
+
+fn to_json(value: &impl serde::Serialize) -> Result<String, StoreError> {
+    serde_json::to_string(value).map_err(|_| StoreError::Corrupt("rollout settings"))
+}
+
+fn from_json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, StoreError> {
+    serde_json::from_str(text).map_err(|_| StoreError::Corrupt("rollout settings"))
 }

@@ -3,7 +3,7 @@
 use reqwest::Method;
 
 use super::{Client, ClientError, path_part};
-use crate::assignments::PreviewRequest;
+use crate::assignments::StagedPreview;
 use crate::commands::{AgentRestart, CustomMessage, CustomMessageList, NewAgentRestart, NewCustomMessage};
 use crate::components::CheckedPreview;
 
@@ -33,7 +33,7 @@ impl Client {
     }
 
     /// `POST /assignments/preview`, with the component check.
-    pub async fn checked_preview(&self, request: &PreviewRequest) -> Result<CheckedPreview, ClientError> {
+    pub async fn checked_preview(&self, request: &StagedPreview) -> Result<CheckedPreview, ClientError> {
         self.send(Method::POST, "/assignments/preview", Some(request)).await
     }
 }

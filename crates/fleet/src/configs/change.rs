@@ -1,7 +1,9 @@
 //! What operators do with assignments, overrides and labels: written durably, then taken into the plan, then told to
 //! the agents.
 
-use model::assignment::{Fault, FaultKind, rollout::batch_size};
+use std::collections::HashSet;
+
+use model::assignment::{ApprovalState, Fault, FaultKind, Given, Strategy, rollout::batch_size};
 use model::{
     Assignment, AssignmentId, AssignmentState, ConfigId, Grant, LabelChange, Labels, RevisionId, Selector,
     Slot,
@@ -51,6 +53,7 @@ pub(crate) struct NewRollout {
     pub(crate) selector: Selector,
     pub(crate) priority: i32,
     pub(crate) batch_percent: u8,
+    pub(crate) strategy: Strategy,
     pub(crate) author: String,
 }
 
@@ -78,12 +81,16 @@ impl Configs {
                     selector: new.selector,
                     priority: new.priority,
                     state: AssignmentState::Rolling,
-                    settled: all_at_once(new.batch_percent).then_some(new.revision),
+                    settled: new.strategy.is_at_once(new.batch_percent).then_some(new.revision),
                     target: Some(new.revision),
                     batch_percent: new.batch_percent,
                     rollout_percent: new.batch_percent,
                     batch_size: batch_size(eligible, new.batch_percent),
                     batches: 0,
+                    rollout_strategy: new.strategy.clone(),
+                    strategy: new.strategy,
+                    rollout_started: now,
+                    approval: ApprovalState::NotAsked,
                     pause: None,
                     created_by: new.author,
                     created_at: now,
@@ -107,7 +114,7 @@ impl Configs {
         id: AssignmentId,
         versions: Expected,
         revision: RevisionId,
-        batch_percent: Option<u8>,
+        (percent, strategy): (u8, Strategy),
         by: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
@@ -117,18 +124,22 @@ impl Configs {
             return Err(ChangeError::State("the assignment is being cleared; create a new one"));
         }
         self.require_secrets(&plan, revision).await?;
-        let percent = batch_percent.unwrap_or(from.batch_percent);
         let eligible = self.eligible(from.into(), revision).await?;
-        let at_once = all_at_once(percent);
+        let (at_once, now) = (strategy.is_at_once(percent), clock::now());
+        // Agents that already have the revision from an earlier attempt stay part of the rollout.
+        let kept = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !at_once);
         let to = Assignment {
             state: AssignmentState::Rolling,
             settled: if at_once { Some(revision) } else { from.settled },
             target: Some(revision),
             rollout_percent: percent,
             batch_size: batch_size(eligible, percent),
-            batches: 0,
+            batches: kept().map(|(_, grant)| grant.batch).max().unwrap_or(0),
+            rollout_strategy: strategy,
+            rollout_started: now,
+            approval: ApprovalState::NotAsked,
             pause: None,
-            updated_at: clock::now(),
+            updated_at: now,
             ..from.clone()
         };
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
@@ -141,12 +152,17 @@ impl Configs {
             None => Vec::new(),
         };
         // Their time to answer starts again, and a second failure counts.
-        let renew = |uid: &InstanceUid| {
-            let grant = plan.grant(id, *uid).filter(|grant| grant.revision == revision && !at_once)?;
-            Some((*uid, Grant { at: to.updated_at, forgiven: false, ..*grant }))
-        };
-        let grant = retried.iter().filter_map(renew).collect();
-        let change = AssignmentChange { settle: at_once, grant, ..AssignmentChange::of(to) };
+        let again: HashSet<_> = retried.iter().collect();
+        let renewed =
+            kept().filter(|(uid, grant)| again.contains(uid) || (grant.failure.is_some() && !grant.forgiven));
+        let grant =
+            renewed.map(|(uid, grant)| (uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
+        // A grant that was rolled back to the settled revision says nothing any more.
+        let is_spent = |grant: &Grant| grant.previous == from.settled.map_or(Given::Unknown, Given::Revision);
+        let revoke =
+            plan.grants(id).filter(|(_, grant)| grant.reverted && is_spent(grant)).map(|(uid, _)| uid);
+        let (grant, revoke) = (grant.collect(), revoke.collect());
+        let change = AssignmentChange { settle: at_once, grant, revoke, ..AssignmentChange::of(to) };
         self.change_and_retry(server, &plan, change, &retried, by).await
     }
 
@@ -215,6 +231,24 @@ impl Configs {
             ..from.clone()
         };
         self.change(server, &plan, AssignmentChange { forgive, ..AssignmentChange::of(to) }, by).await
+    }
+
+    /// Lets a rollout that awaits approval release its next stage.
+    pub(crate) async fn approve(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        by: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if (from.state, from.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
+            return Err(ChangeError::State("the rollout is not awaiting approval"));
+        }
+        let to = Assignment { approval: ApprovalState::Given, updated_at: clock::now(), ..from.clone() };
+        self.change(server, &plan, AssignmentChange::of(to), by).await
     }
 
     /// Ends a rollout where it is: who has the new revision keeps it, nobody else gets it.
@@ -418,18 +452,13 @@ pub(super) fn told(plan: &Plan, assignment: &Assignment) -> Value {
         "settled_revision": number(assignment.settled),
         "batch_percent": assignment.batch_percent,
         "rollout_batch_percent": assignment.rollout_percent,
+        "strategy": super::routes::strategy::in_effect(&assignment.rollout_strategy, assignment.rollout_percent),
         "pause": assignment.pause.as_ref().map(|fault| json!({
             "kind": fault.kind.as_str(),
             "agent": fault.agent.map(|uid| uid.to_string()),
             "text": fault.text,
         })),
     })
-}
-
-/// Whether everybody is to get a revision at once. Then there is nobody to hold back, and nothing to write down agent by
-/// agent: what is settled says it.
-const fn all_at_once(batch_percent: u8) -> bool {
-    batch_percent >= 100
 }
 
 /// Whom a change of an assignment concerns.

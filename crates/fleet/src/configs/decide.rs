@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use model::assignment::Desired;
 use model::{AssignmentId, ConfigState, RevisionId, Slot};
+use opamp_proto::Part;
 use opamp_proto::server::OfferState;
-use opamp_proto::{Part, glance};
 use opamp_server::StatusReport;
 
 use super::placed::Placed;
@@ -18,7 +18,7 @@ impl Configs {
     /// An agent reported something.
     pub(crate) fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
         if let Some(health) = report.raw(Part::Health) {
-            agent.data().set_health(glance::healthy(health));
+            agent.data().set_health(health);
         }
         let changed = report.changed();
         let decides =

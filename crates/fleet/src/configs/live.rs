@@ -58,11 +58,6 @@ impl Configs {
             .is_some_and(|fault| matches!(fault.kind, FaultKind::NoAnswer | FaultKind::Left));
         let now = clock::now().after(if is_silence { ANSWER_WITHIN } else { Duration::ZERO });
         let mut rollout = Rollout::new(assignment.batch_size, None);
-        for (uid, grant) in
-            plan.grants(assignment.id).filter(|(_, to)| Some(to.revision) == assignment.target)
-        {
-            rollout.release(uid, grant);
-        }
         if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
             for agent in live(server) {
                 if let Some(grant) = at_once(self, &agent, assignment, target) {
@@ -70,7 +65,15 @@ impl Configs {
                 }
             }
         }
-        for uid in rollout.unsettled() {
+        let grants =
+            || plan.grants(assignment.id).filter(|(_, to)| assignment.target.is_some_and(|id| to.is_for(id)));
+        grants().for_each(|(uid, grant)| rollout.release(uid, grant));
+        // The gate saw the first of the agents that disconnected, and the operator has seen them all.
+        if assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Disconnected) {
+            let gone = grants().filter(|(uid, _)| server.agents().get(*uid).is_none());
+            gone.for_each(|(uid, _)| rollout.record(uid, FaultKind::Disconnected));
+        }
+        for uid in rollout.watched() {
             if let Some((standing, healthy)) =
                 server.agents().get(uid).and_then(|agent| self.standing(&agent, assignment.slot))
             {
@@ -83,7 +86,7 @@ impl Configs {
 
 /// What a rollout to all at once gave to an agent that was met on its way.
 pub(super) fn met(revision: RevisionId, was_healthy: bool) -> Grant {
-    Grant { revision, batch: 1, was_healthy, forgiven: false, at: clock::now() }
+    Grant::new(revision, 1, was_healthy, clock::now())
 }
 
 /// What a rollout to all at once gave to an agent; `None` when it is not one of its agents.
@@ -98,7 +101,7 @@ pub(super) fn at_once(
     let is_its = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
     let takes = tracked.is_capable();
     let at = assignment.updated_at;
-    (is_its && takes).then_some(Grant { revision: target, batch: 1, was_healthy, forgiven: false, at })
+    (is_its && takes).then_some(Grant::new(target, 1, was_healthy, at))
 }
 
 pub(super) fn live(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {

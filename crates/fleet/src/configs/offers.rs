@@ -8,7 +8,7 @@ mod shared;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::assignment::{Desired, Standing};
+use model::assignment::{Desired, Given, Standing};
 use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
 use opamp_proto::Part;
 use opamp_proto::server::{ConnectionOffer, PackagesOffer};
@@ -232,4 +232,9 @@ pub(super) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, re
         agent.retry_packages();
     }
     failed
+}
+
+/// The version of an assignment's package that the agent has installed.
+pub(super) fn installed_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId) -> Given {
+    agent.data().offers().as_ref().map_or(Given::Unknown, |offers| offers.packages.has(plan, id))
 }

@@ -179,7 +179,10 @@ impl Placed {
     }
 
     fn reason(&self, plan: &Plan, state: ConfigState, given_up: bool) -> String {
-        let is_aborted = |id| plan.assignment(id).is_some_and(|one| one.state == AssignmentState::Aborted);
+        let state_of = |id| plan.assignment(id).map(|one| one.state);
+        let is_aborted = |id| state_of(id) == Some(AssignmentState::Aborted);
+        let is_rolled_back =
+            |id| matches!(state_of(id), Some(AssignmentState::RollingBack | AssignmentState::RolledBack));
         let error = self.rolled_back.as_ref().map_or(&self.error, |rejection| &rejection.error);
         match (state, self.desired) {
             (ConfigState::Failed, _) if error.is_empty() => "the agent reported no reason".to_owned(),
@@ -189,6 +192,9 @@ impl Placed {
             (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_aborted(id) => {
                 "the rollout was aborted before its batch".to_owned()
+            }
+            (ConfigState::Unmanaged, Desired::Waiting(id)) if is_rolled_back(id) => {
+                "the rollout was rolled back".to_owned()
             }
             (ConfigState::Unmanaged, Desired::Waiting(_)) => "waiting for its batch".to_owned(),
             _ if self.is_damped => {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent_config::{ConfigFile, ConfigFiles, InvalidFiles};
 use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use model::assignment::{Desired, desired, desired::order};
-use model::{Assignment, AssignmentId, Attributes, Grant, Labels, RevisionId, Slot, TokenHash};
+use model::{Assignment, AssignmentId, Attributes, Grant, Labels, RevisionId, Selector, Slot, TokenHash};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
@@ -150,7 +150,9 @@ impl Plan {
     /// The revisions that assignments, grants and overrides name.
     pub(crate) fn revisions_in_use(&self) -> HashSet<RevisionId> {
         let of_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
-        let of_grants = self.grants.values().flat_map(|grants| grants.values().map(|grant| grant.revision));
+        let of_grants = self.grants.values().flat_map(|grants| grants.values());
+        let of_grants =
+            of_grants.flat_map(|grant| [Some(grant.revision), grant.previous.revision()]).flatten();
         let of_overrides = self.overrides.values().map(|one| one.revision);
         of_assignments.chain(of_grants).chain(of_overrides).collect()
     }
@@ -195,18 +197,40 @@ impl Plan {
         uid: InstanceUid,
         attributes: &Attributes,
     ) -> Option<AssignmentId> {
-        let matches = |one: &&Assignment| match self.labels.get(&uid) {
-            Some(labels) => one.selector.matches_labelled(attributes, labels),
-            None => one.selector.matches(attributes),
-        };
+        let matches = |one: &&Assignment| self.matches(&one.selector, uid, attributes);
         self.assignments.iter().filter(|one| one.slot == slot).find(matches).map(|one| one.id)
+    }
+
+    /// Whether an agent with these attributes, and its labels, matches a selector.
+    pub(super) fn matches(&self, selector: &Selector, uid: InstanceUid, attributes: &Attributes) -> bool {
+        match self.labels.get(&uid) {
+            Some(labels) => selector.matches_labelled(attributes, labels),
+            None => selector.matches(attributes),
+        }
+    }
+
+    /// The revision that an agent would have from the other assignments if this one did not exist.
+    pub(super) fn shadowed(
+        &self,
+        by: &Assignment,
+        uid: InstanceUid,
+        attributes: &Attributes,
+    ) -> Option<RevisionId> {
+        let others = self.assignments.iter().filter(|one| one.slot == by.slot && one.id != by.id);
+        let mut matching = others.filter(|one| self.matches(&one.selector, uid, attributes));
+        matching.find_map(|one| self.desired(by.slot, uid, Some(one.id)).revision())
+    }
+
+    /// Whether this is the hash of the empty configuration.
+    pub(super) fn is_empty_config(&self, hash: &[u8]) -> bool {
+        self.empty.hash() == hash
     }
 
     /// What an agent is to run about which this assignment decides.
     pub(crate) fn desired(&self, slot: Slot, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
         let pinned = self.overrides.get(&uid).filter(|_| slot == Slot::Config).map(|one| one.revision);
         let winner = winner.and_then(|id| self.assignment(id));
-        desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(|grant| grant.revision))
+        desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(Grant::given))
     }
 
     /// What an agent is offered when it is to run this.
@@ -261,6 +285,12 @@ impl Plan {
         self.grants.get(&id).into_iter().flat_map(|grants| grants.iter().map(|(uid, grant)| (*uid, grant)))
     }
 
+    /// The grants that the rollback of an assignment's target reverted.
+    pub(super) fn reverted(&self, assignment: &Assignment) -> impl Iterator<Item = (InstanceUid, &Grant)> {
+        self.grants(assignment.id)
+            .filter(|(_, grant)| grant.reverted && Some(grant.revision) == assignment.target)
+    }
+
     /// The override of an agent.
     pub(crate) fn pinned(&self, uid: InstanceUid) -> Option<&Override> {
         self.overrides.get(&uid)
@@ -279,16 +309,21 @@ impl Plan {
         if change.settle {
             self.grants.remove(&id);
         }
-        if change.grant.is_empty() && change.forgive.is_empty() {
+        let AssignmentChange { grant, forgive, revoke, failed, revert, .. } = change;
+        if grant.is_empty() && forgive.is_empty() && revoke.is_empty() && failed.is_empty() && !revert {
             return;
         }
         let grants = Arc::make_mut(self.grants.entry(id).or_default());
-        grants.extend(change.grant.iter().copied());
-        let Some(revision) = change.assignment.target else { return };
-        let at = change.assignment.updated_at;
-        for uid in &change.forgive {
-            let new = Grant { revision, batch: 1, was_healthy: true, forgiven: true, at };
-            grants.entry(*uid).or_insert(new).forgiven = true;
+        for uid in revoke {
+            grants.remove(uid);
+        }
+        grants.extend(grant.iter().copied());
+        let Some(target) = change.assignment.target else { return };
+        let new = Grant::new(target, 1, true, change.assignment.updated_at);
+        failed.iter().for_each(|(uid, kind)| grants.entry(*uid).or_insert(new).failure = Some(*kind));
+        forgive.iter().for_each(|uid| grants.entry(*uid).or_insert(new).forgiven = true);
+        if *revert {
+            grants.values_mut().for_each(|grant| grant.reverted |= grant.revision == target);
         }
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct Profile {
     settings: wire::ConnectionSettingsOffers,
     /// A keyed hash of the settings.
     digest: u64,
+    /// Whether `own_metrics` is to be filled in with this server, for each agent.
+    pub(super) metrics_to_server: bool,
 }
 
 impl std::fmt::Debug for Profile {
@@ -29,8 +31,10 @@ impl Profile {
     /// `None` if a secret is missing or the files hold no settings.
     pub(super) fn load(files: &ConfigFiles, secrets: &Secrets) -> Option<Self> {
         let rendered = secrets.render(files).ok()?;
-        let settings = to_wire(serde_json::from_str(&rendered.iter().next()?.body).ok()?);
-        Some(Self { digest: secrets.segment(&settings.encode_to_vec()), settings })
+        let settings: ConnectionSettings = serde_json::from_str(&rendered.iter().next()?.body).ok()?;
+        let metrics_to_server = settings.own_metrics.as_ref().is_some_and(|to| to.this_server);
+        let settings = to_wire(settings);
+        Some(Self { digest: secrets.segment(&settings.encode_to_vec()), settings, metrics_to_server })
     }
 
     /// Stops all own telemetry: agents read an empty endpoint as "off".
@@ -42,7 +46,7 @@ impl Profile {
             own_logs: off(),
             ..Default::default()
         };
-        Self { settings, digest: u64::MAX }
+        Self { settings, digest: u64::MAX, metrics_to_server: false }
     }
 
     /// The heartbeat interval; 0 for none.

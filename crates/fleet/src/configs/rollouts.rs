@@ -5,20 +5,25 @@
 mod candidates;
 mod compare;
 mod meet;
+mod release;
+mod rollback;
 mod steps;
+mod timeline;
+mod watch;
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::assignment::{FaultKind, Rollout, Standing, Step};
-use model::{AssignmentId, AssignmentState, ConfigState, Place, RevisionId, Slot, UnixMillis};
+use model::assignment::{ApprovalState, FaultKind, Rollout, Standing, Step};
+use model::{Assignment, AssignmentId, AssignmentState, ConfigState, Place, RevisionId, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
 use server_base::events::Hub;
-use steps::{entry, finish, in_words, release};
+use steps::{entry, finish, in_words};
+use store::assignments::RolloutSample;
 use store::{AssignmentChange, Store, StoreError};
 
 use super::live::met;
@@ -29,6 +34,8 @@ use crate::opamp::Endpoint;
 const COLLECT: Duration = Duration::from_millis(200);
 /// Rollouts are looked at at least so often: silence is no news.
 const LOOK: Duration = Duration::from_secs(2);
+/// The same while one is under way, and how often its agents are polled.
+const WATCH: Duration = Duration::from_secs(1);
 /// How long a state that passes by itself may wait for what comes after it.
 const PASSING: Duration = Duration::from_secs(1);
 /// Agents written in one go.
@@ -44,8 +51,10 @@ pub(crate) struct Rollouts {
     pub(crate) server: Server<Endpoint>,
     pub(crate) store: Store,
     pub(crate) hub: Arc<Hub>,
-    /// The machine of each rollout under way, with the target that it was made for.
-    running: HashMap<AssignmentId, (RevisionId, Rollout)>,
+    /// The machine of each rollout under way, with the target and start that it was made for.
+    running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
+    /// The last sample of each rollout's chart.
+    sampled: HashMap<AssignmentId, RolloutSample>,
     /// What agents said when they could not apply something, until the next step was taken.
     faults: HashMap<(InstanceUid, Slot), String>,
     /// A table for news, empty.
@@ -75,6 +84,7 @@ impl Rollouts {
             store,
             hub,
             running: HashMap::new(),
+            sampled: HashMap::new(),
             faults: HashMap::new(),
             heard: AllNews::new(),
             comparing: VecDeque::new(),
@@ -88,7 +98,8 @@ impl Rollouts {
     pub(crate) async fn run(mut self) {
         let mut places = Places::new();
         loop {
-            let look = if places.is_empty() { LOOK } else { PASSING / 2 };
+            let look = if self.running.is_empty() { LOOK } else { WATCH };
+            let look = if places.is_empty() { look } else { PASSING / 2 };
             let wait = tokio::time::timeout(look, self.configs.wake.notified());
             let _ = wait.await;
             tokio::time::sleep(COLLECT).await;
@@ -104,7 +115,7 @@ impl Rollouts {
             self.write_down(&mut places).await;
             self.configs.decide_damped(&self.server);
             self.compare_some().await;
-            if self.looked.elapsed() >= LOOK {
+            if self.looked.elapsed() >= WATCH {
                 self.look_around();
             }
             if let Err(error) = self.turn().await {
@@ -114,6 +125,7 @@ impl Rollouts {
                     "rollouts are waiting for the database"
                 );
             }
+            self.publish().await;
         }
     }
 
@@ -134,7 +146,7 @@ impl Rollouts {
 
     /// Takes over what is new about an agent, which may be gone by now.
     fn hear(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), news: News, places: &mut Places) {
-        for (id, (target, rollout)) in &mut self.running {
+        for (id, ((target, _), rollout)) in &mut self.running {
             let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
             if news.progressed {
                 rollout.progressed(uid, clock::now());
@@ -215,6 +227,7 @@ impl Rollouts {
         for assignment in plan.assignments() {
             match assignment.state {
                 AssignmentState::Rolling => self.step(assignment.id).await?,
+                AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
                 AssignmentState::Clearing => self.clear(assignment.id, assignment.slot).await?,
                 _ => {}
             }
@@ -231,42 +244,75 @@ impl Rollouts {
         let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::Rolling) else {
             return Ok(());
         };
-        // An operator may have set another revision since the machine was made: then it is not about that one.
-        let running = self.running.get(&id).filter(|(target, _)| assignment.target == Some(*target));
-        let Some((target, rollout)) = running else { return Ok(()) };
-        let (target, now) = (*target, clock::now());
-        let mut next = rollout.step(now, 1);
-        if matches!(&next, Step::Pause(fault) if fault.kind == FaultKind::NoAnswer) {
-            // Unless it left a moment ago.
-            self.look_around();
-            let Some((_, rollout)) = self.running.get(&id) else { return Ok(()) };
-            next = rollout.step(now, 1);
-        }
-        let Some((_, rollout)) = self.running.get(&id) else { return Ok(()) };
-        let change = match next {
-            Step::Wait(_) => return Ok(()),
-            Step::Pause(fault) => self.pause(assignment, fault, now).await?,
-            Step::Release(_) | Step::Finish => {
-                let candidates = self.candidates(id, assignment.slot, target).await;
-                if self.awaits_reconnects(assignment, candidates.len() as u64).await? {
-                    return Ok(());
-                }
-                match rollout.step(now, candidates.len() as u64) {
-                    Step::Release(count) => release(assignment, target, candidates, count, now),
-                    _ => finish(assignment, target, now),
-                }
-            }
+        // An operator may have started another rollout since the machine was made.
+        let is_current =
+            |(target, started)| assignment.target == Some(target) && assignment.rollout_started == started;
+        let Some(((target, _), rollout)) = self.running.get_mut(&id).filter(|(key, _)| is_current(*key))
+        else {
+            return Ok(());
         };
-        self.carry_out(&configs, &plan, change).await
+        let (target, now) = (*target, clock::now());
+        rollout.configure(assignment);
+        if rollout.evaluate(now).is_empty() && matches!(rollout.step(now, 1), Step::Wait(_)) {
+            return Ok(());
+        }
+        // Nothing is decided on old observations: an agent may have left a moment ago.
+        self.look_around();
+        let Some(failed) = self.running.get_mut(&id).map(|(_, rollout)| rollout.evaluate(now)) else {
+            return Ok(());
+        };
+        let (change, drains) = self.decide(&plan, (assignment, target), now).await?;
+        let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
+        let Some(change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
+        self.carry_out(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
+        if let Some((_, rollout)) = self.running.get_mut(&id) {
+            failed.into_iter().for_each(|(uid, kind)| rollout.record(uid, kind));
+            if drains {
+                rollout.drain();
+            }
+        }
+        Ok(())
+    }
+
+    /// The change that a rollout's next step makes, and whether it releases every candidate.
+    async fn decide(
+        &self,
+        plan: &Plan,
+        (assignment, target): (&Assignment, RevisionId),
+        now: UnixMillis,
+    ) -> Result<(Option<AssignmentChange>, bool), StoreError> {
+        let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok((None, false)) };
+        match rollout.step(now, 1) {
+            Step::Wait(_) => return Ok((None, false)),
+            Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
+            Step::Release(_) | Step::AskApproval | Step::Finish => {}
+        }
+        let candidates = self.candidates(assignment.id, assignment.slot, target).await;
+        let count = candidates.len();
+        if self.awaits_reconnects(assignment, count as u64).await? {
+            return Ok((None, false));
+        }
+        let mut change = match rollout.step(now, count as u64) {
+            Step::AskApproval => {
+                let approval = ApprovalState::Pending;
+                AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() })
+            }
+            Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
+            // Without a canary nothing is settled, even if nobody is connected.
+            _ if release::canary(assignment).is_some() => {
+                self.release(plan, (assignment, target), candidates, 0, now).await?
+            }
+            _ => finish(assignment, target, now),
+        };
+        if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
+            change.event = steps::event(plan, &change.assignment);
+        }
+        let drains = count > 0 && change.grant.len() == count;
+        Ok((Some(change), drains))
     }
 
     /// Writes a change, takes it into the plan, and tells the agents that it is about.
-    async fn carry_out(
-        &self,
-        configs: &Arc<Configs>,
-        plan: &Plan,
-        change: AssignmentChange,
-    ) -> Result<(), StoreError> {
+    async fn carry_out(&self, plan: &Plan, change: AssignmentChange) -> Result<(), StoreError> {
         let id = change.assignment.id;
         let entry = entry(plan, &change);
         let Some(now) = self.store.change_assignment(change.clone(), entry).await? else { return Ok(()) };
@@ -274,14 +320,14 @@ impl Rollouts {
             assignment = id.0,
             state = %now.state,
             released = change.grant.len(),
-            "assignment {id}: {}", in_words(&now, change.grant.len())
+            "assignment {id}: {}", in_words(&change)
         );
         let mut next = plan.clone();
         next.apply(&change, now);
         next.learn(&self.store).await?;
-        configs.set_plan(next);
+        self.configs.set_plan(next);
         self.hub.assignments_changed([id]);
-        match change.settle {
+        match change.settle || change.revert {
             true => Configs::refresh_all(&self.server, id).await,
             false => {
                 let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));

@@ -6,8 +6,10 @@ mod config_secrets;
 mod configs;
 mod drafts;
 mod overrides;
+mod pipelines;
 mod reach;
 mod rollouts;
+pub(super) mod strategy;
 
 use server_base::http::problem::ApiError;
 use utoipa_axum::router::OpenApiRouter;
@@ -36,6 +38,10 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(rollouts::pause))
         .routes(routes!(rollouts::resume))
         .routes(routes!(rollouts::abort))
+        .routes(routes!(rollouts::approve))
+        .routes(routes!(rollouts::timeline))
+        .routes(routes!(pipelines::of_agent))
+        .routes(routes!(pipelines::of_revision))
         .routes(routes!(reach::agents))
         .routes(routes!(reach::of_agent))
         .routes(routes!(overrides::pin, overrides::unpin))

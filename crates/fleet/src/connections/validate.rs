@@ -57,7 +57,13 @@ pub(super) fn written(settings: &ConnectionSettings) -> Result<Slot, ApiError> {
         let rule = "a profile has exactly one kind of settings: opamp, own telemetry (own_metrics, own_traces, own_logs) or other_connections";
         return Err(ApiError::unprocessable(None, rule));
     };
-    each(settings, |_, to| no_literal_credentials(to))?;
+    each(settings, |_, to| {
+        let is_metrics = settings.own_metrics.as_ref().is_some_and(|metrics| std::ptr::eq(metrics, to));
+        let is_alone = *to == Destination { this_server: true, ..Destination::default() };
+        let rule = "applies only to own_metrics, and takes no other fields";
+        require(!to.this_server || (is_metrics && is_alone), "this_server", rule)?;
+        no_literal_credentials(to)
+    })?;
     Ok(slot)
 }
 
@@ -100,7 +106,9 @@ fn no_literal_credentials(to: &Destination) -> Checked {
 /// Checks the settings as agents receive them, with the secrets filled in.
 pub(super) fn rendered(settings: &ConnectionSettings) -> Result<(), ApiError> {
     each(settings, |slot, to| {
-        endpoint(slot, &to.endpoint)?;
+        if !to.this_server {
+            endpoint(slot, &to.endpoint)?;
+        }
         headers("headers", &to.headers)?;
         let heartbeat = to
             .heartbeat_interval_seconds

@@ -23,6 +23,8 @@ pub(crate) struct AgentState {
     silent: AtomicBool,
     /// 0: never said; 1: ill; 2: well.
     health: AtomicU8,
+    /// The start time in its health report; 0 for none.
+    started: AtomicU64,
     pending: Mutex<Option<Arc<AgentWrite>>>,
     rhythm: Mutex<Rhythm>,
     placed: Mutex<Option<Box<Placed>>>,
@@ -32,6 +34,15 @@ pub(crate) struct AgentState {
     pub(crate) trust_generation: AtomicU64,
     /// Digests of the last effective configuration that contained secrets: as reported, and as stored.
     scrubbed: Mutex<Option<Box<[Kept; 2]>>>,
+}
+
+/// The first fields of ComponentHealth. The rest is skipped, not decoded.
+#[derive(Clone, Copy, prost::Message)]
+struct HealthHead {
+    #[prost(bool, tag = "1")]
+    healthy: bool,
+    #[prost(fixed64, tag = "2")]
+    start_time_unix_nano: u64,
 }
 
 /// When a polling agent comes.
@@ -84,9 +95,16 @@ impl AgentState {
         }
     }
 
-    /// Notes whether it says that it is well.
-    pub(crate) fn set_health(&self, healthy: Option<bool>) {
-        self.health.store(healthy.map_or(0, |healthy| 1 + u8::from(healthy)), Ordering::Relaxed);
+    /// The start time in its last health report, in nanoseconds; 0 for none.
+    pub(crate) fn started(&self) -> u64 {
+        self.started.load(Ordering::Relaxed)
+    }
+
+    /// Notes what an encoded ComponentHealth says about the agent as a whole.
+    pub(crate) fn set_health(&self, encoded: &[u8]) {
+        let health = <HealthHead as prost::Message>::decode(encoded).ok();
+        self.health.store(health.map_or(0, |health| 1 + u8::from(health.healthy)), Ordering::Relaxed);
+        self.started.store(health.map_or(0, |health| health.start_time_unix_nano), Ordering::Relaxed);
     }
 
     /// What it is to run, and how far it is.

@@ -1,6 +1,6 @@
 //! What one agent is to run: the only place where that is decided, on a report, on a push and after a restart.
 
-use super::{Assignment, AssignmentId, AssignmentState, RevisionId};
+use super::{Assignment, AssignmentId, AssignmentState, Given, RevisionId};
 
 /// Who decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -52,7 +52,7 @@ pub fn order(assignments: &mut [Assignment]) {
 pub fn desired<'a>(
     pinned: Option<RevisionId>,
     mut assignments: impl Iterator<Item = &'a Assignment>,
-    granted: impl Fn(AssignmentId) -> Option<RevisionId>,
+    granted: impl Fn(AssignmentId) -> Option<Given>,
 ) -> Desired {
     if let Some(revision) = pinned {
         return Desired::Revision(By::Override, revision);
@@ -61,12 +61,13 @@ pub fn desired<'a>(
     let granted = granted(first.id);
     if first.state == AssignmentState::Clearing {
         // Only who got something from it has something to give back.
-        return match granted.or(first.settled) {
+        return match granted.or(first.settled.map(Given::Revision)) {
             Some(_) => Desired::Clear(first.id),
             None => Desired::Unmanaged,
         };
     }
-    match granted.or(first.settled) {
+    match granted.and_then(Given::revision).or(first.settled) {
+        _ if granted == Some(Given::Empty) => Desired::Clear(first.id),
         Some(revision) => Desired::Revision(By::Assignment(first.id), revision),
         None => Desired::Waiting(first.id),
     }
@@ -77,7 +78,7 @@ mod tests {
     use super::super::tests::assignment;
     use super::*;
 
-    const NONE: fn(AssignmentId) -> Option<RevisionId> = |_| None;
+    const NONE: fn(AssignmentId) -> Option<Given> = |_| None;
 
     fn settled(id: i64, revision: i64) -> Assignment {
         Assignment { settled: Some(RevisionId(revision)), ..assignment(id) }
@@ -103,7 +104,7 @@ mod tests {
     #[test]
     fn a_rollout_reaches_whom_it_granted_and_nobody_else() {
         let rolling = Assignment { target: Some(RevisionId(12)), ..settled(1, 11) };
-        let granted = desired(None, [&rolling].into_iter(), |_| Some(RevisionId(12)));
+        let granted = desired(None, [&rolling].into_iter(), |_| Some(Given::Revision(RevisionId(12))));
         assert_eq!(granted.revision(), Some(RevisionId(12)));
         assert_eq!(desired(None, [&rolling].into_iter(), NONE).revision(), Some(RevisionId(11)));
         let first = Assignment { settled: None, ..rolling };
@@ -116,6 +117,14 @@ mod tests {
         assert_eq!(desired(None, [&clearing].into_iter(), NONE), Desired::Clear(AssignmentId(1)));
         let nothing = Assignment { settled: None, ..clearing };
         assert_eq!(desired(None, [&nothing].into_iter(), NONE), Desired::Unmanaged);
+    }
+
+    #[test]
+    fn a_rollback_gives_what_the_agent_had_or_else_what_is_settled() {
+        let given = |one: &Assignment, given| desired(None, [one].into_iter(), |_| Some(given));
+        assert_eq!(given(&settled(1, 11), Given::Empty), Desired::Clear(AssignmentId(1)));
+        assert_eq!(given(&settled(1, 11), Given::Unknown).revision(), Some(RevisionId(11)));
+        assert_eq!(given(&assignment(1), Given::Unknown), Desired::Waiting(AssignmentId(1)));
     }
 
     #[test]

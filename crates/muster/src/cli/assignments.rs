@@ -1,6 +1,9 @@
 //! The command line of `muster assignments`.
 
+mod strategy;
+
 use clap::{Args, Subcommand};
+pub(crate) use strategy::StrategyArgs;
 
 use crate::complete::{Noun, names};
 
@@ -32,12 +35,14 @@ pub(crate) enum AssignmentsVerb {
     Rollback(AssignmentsRollback),
     /// Offer the current revision again to agents that failed to apply it and rolled themselves back
     Retry(RolloutArgs),
-    /// Change an assignment's selector, priority or batch size without starting a rollout
+    /// Change an assignment's selector, priority, batch size or strategy without starting a rollout
     Set(AssignmentsSet),
     /// Pause a rollout until it is resumed
     Pause(AssignmentsPause),
     /// Resume a paused rollout, ignoring earlier failures
     Resume(AssignmentsResume),
+    /// Approve the next stage of a rollout that awaits approval
+    Approve(AssignmentsResume),
     /// Abort a rollout; updated agents keep the new revision and no others receive it
     Abort(AssignmentsAbort),
     /// Remove an assignment; its agents keep running their configuration unless --clear stops them
@@ -50,7 +55,7 @@ pub(crate) struct AssignmentsList {
     /// Filter by configuration
     #[arg(long, value_name = "NAME", add = names(Noun::Config))]
     pub(crate) config: Option<String>,
-    /// Filter by state: rolling, paused, done, aborted or clearing
+    /// Filter by state: rolling, paused, done, aborted, clearing, rolling back or rolled back
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
     /// Watch for changes
@@ -106,6 +111,8 @@ pub(crate) struct Target {
     /// Batch size, as a percentage of matching agents
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
 }
 
 /// The options of `muster packages rollout` and `muster connections rollout`.
@@ -119,6 +126,8 @@ pub(crate) struct RolloutOptions {
     /// Batch size, as a percentage of matching agents [default: the assignment's, or 10]
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
@@ -197,6 +206,8 @@ pub(crate) struct RolloutArgs {
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
     #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
+    #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
     pub(crate) waiting: Waiting,
@@ -209,7 +220,8 @@ pub(crate) struct RolloutArgs {
 /// `muster assignments set`.
 #[derive(Debug, Clone, Args)]
 #[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
-    .args(["selector", "all", "priority", "batch_percent"])))]
+    .args(["selector", "all", "priority", "batch_percent", "soak", "later_soak", "stages", "canary", "approval",
+        "failure_budget", "on_failure", "telemetry_gate"])))]
 pub(crate) struct AssignmentsSet {
     /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
@@ -226,6 +238,8 @@ pub(crate) struct AssignmentsSet {
     /// Batch size, as a percentage of matching agents
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
@@ -249,7 +263,7 @@ pub(crate) struct AssignmentsPause {
     pub(crate) connection: Connection,
 }
 
-/// `muster assignments resume`.
+/// `muster assignments resume` and `approve`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AssignmentsResume {
     /// Assignment ID, or the name of a configuration with exactly one assignment

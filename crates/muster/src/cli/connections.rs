@@ -77,7 +77,7 @@ pub(crate) enum ConnectionsVerb {
 /// `muster connections set`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("settings").multiple(true).required(true)
-    .args(["file", "endpoint", "heartbeat", "own_telemetry", "header", "proxy"])))]
+    .args(["file", "endpoint", "heartbeat", "own_telemetry", "header", "proxy", "metrics_to_server"])))]
 pub(crate) struct ConnectionsSet {
     /// Profile name
     #[arg(add = names(Noun::Connection))]
@@ -94,6 +94,9 @@ pub(crate) struct ConnectionsSet {
     /// Base URL of an OTLP/HTTP receiver for the agents' own metrics, traces and logs
     #[arg(long, value_name = "URL", conflicts_with_all = ["endpoint", "heartbeat"])]
     pub(crate) own_telemetry: Option<String>,
+    /// Send the agents' own metrics to this server, for the telemetry gate and the pipeline graph
+    #[arg(long, conflicts_with_all = ["file", "endpoint", "heartbeat", "own_telemetry", "header", "proxy"])]
+    pub(crate) metrics_to_server: bool,
     /// Request header; write credentials as ${secret:NAME}. Repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) header: Vec<String>,

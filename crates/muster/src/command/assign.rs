@@ -2,7 +2,9 @@
 //! changed, and says so when that is nobody.
 
 use api::Client;
-use api::assignments::{Assignment, AssignmentPatch, NewAssignment, Preview, PreviewRequest, SetRevision};
+use api::assignments::{
+    Assignment, RolloutStrategy, StagedAssignment, StagedPatch, StagedPreview, StagedRevision,
+};
 use api::components::CheckedPreview;
 use api::configs::DiffQuery;
 use api::packages::PackageVersion;
@@ -24,13 +26,18 @@ const NAMED: u32 = 10;
 /// A rollout changes its assignment with every batch: so often a change is tried on the newer version.
 const TRIES: usize = 5;
 
-async fn looked_at(client: &Client, asked: &PreviewRequest) -> Result<Preview, Failure> {
-    let CheckedPreview { preview, missing_components } = client.checked_preview(asked).await?;
-    super::components::warn(&missing_components);
-    if let Some(text) = reach::nobody(&preview) {
+async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<CheckedPreview, Failure> {
+    let checked = client.checked_preview(asked).await?;
+    super::components::warn(&checked.missing_components);
+    if let Some(text) = reach::nobody(&checked.preview) {
         output::warning(&text);
     }
-    Ok(preview)
+    if checked.strategy.canary.as_ref().is_some_and(|canary| !canary.is_empty())
+        && checked.stages.first() == Some(&0)
+    {
+        output::warning("no connected agent matches the canary selector, so the rollout will pause");
+    }
+    Ok(checked)
 }
 
 /// The versions of a package, newest first; empty for any other resource.
@@ -54,17 +61,25 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
         None => client.config(&asked.config).await?.value.summary.revision,
     };
     let revision = asked.revision.unwrap_or(latest);
-    let asked = PreviewRequest { revision: Some(revision), ..asked };
+    let asked = StagedPreview { revision: Some(revision), ..asked };
     let preview = looked_at(&client, &asked).await?;
     let to = selector_text(&asked.selector);
     let head = format!("Assign {} {} to {to}.\n", safe(&asked.config), label(&versions, revision));
-    if !agree_as(args.consent, args.output.format, &preview, &(head + &plan(&preview)))? {
+    if !agree_as(args.consent, args.output.format, &preview.preview, &(head + &plan(&preview)))? {
         return Ok(());
     }
-    let PreviewRequest { config, revision, selector, priority, batch_percent, assignment: _, limit: _ } =
-        asked;
-    let new = NewAssignment { config, revision, selector, priority, batch_percent };
-    let made = client.create_assignment(&new).await?;
+    let StagedPreview {
+        config,
+        revision,
+        selector,
+        priority,
+        batch_percent,
+        strategy,
+        assignment: _,
+        limit: _,
+    } = asked;
+    let new = StagedAssignment { config, revision, selector, priority, batch_percent, strategy };
+    let made = client.create_staged_assignment(&new).await?;
     finish(&client, args.output.format, "created", made, limit).await
 }
 
@@ -104,12 +119,19 @@ pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global)
     }
     // The server goes back all at once unless told otherwise.
     let is_back = revision < from;
+    let strategy = args.strategy.request();
     let default = match goal {
-        Goal::Current => client.assignment_status(&one.id).await?.rollout_batch_percent,
+        _ if strategy.stages.is_some() => None,
+        Goal::Current => {
+            let status = client.assignment_status(&one.id).await?;
+            status
+                .rollout_batch_percent
+                .filter(|_| status.rollout_strategy.stages.as_ref().is_none_or(Vec::is_empty))
+        }
         _ => is_back.then_some(100),
     };
-    let percent = args.batch_percent.or(default).unwrap_or(one.batch_percent);
-    let asked = PreviewRequest { revision: Some(revision), batch_percent: Some(percent), ..as_it_is(&one) };
+    let batch_percent = args.batch_percent.or(default);
+    let asked = StagedPreview { revision: Some(revision), batch_percent, strategy, ..as_it_is(&one) };
     let preview = looked_at(&client, &asked).await?;
     let subject = format!("assignment {} ({})", one.id, safe(&one.config));
     let head = if !versions.is_empty() {
@@ -129,24 +151,25 @@ pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global)
         format!("{verb} {subject} from revision {from} to {revision}.\n{}", difference(&diff))
     };
     let question = format!("{head}\n\n{}", plan(&preview));
-    if !agree_as(args.consent, args.output.format, &preview, &question)? {
+    if !agree_as(args.consent, args.output.format, &preview.preview, &question)? {
         return Ok(());
     }
-    let set = SetRevision { revision, batch_percent: Some(percent) };
+    let set = StagedRevision { revision, batch_percent, strategy: asked.strategy };
     // Not for one version only: a rollout that moves changes it with each batch, and a roll back must not wait.
-    let changed = client.set_revision(&one.id, None, &set).await?;
+    let changed = client.set_staged_revision(&one.id, &set).await?;
     let what = format!("is {}", changed.state);
     finish(&client, args.output.format, &what, changed, limit).await
 }
 
 /// What would happen if an assignment were made anew as it is.
-fn as_it_is(one: &Assignment) -> PreviewRequest {
-    PreviewRequest {
+fn as_it_is(one: &Assignment) -> StagedPreview {
+    StagedPreview {
         config: one.config.clone(),
         revision: Some(one.revision),
         selector: one.selector.clone(),
         priority: Some(one.priority),
-        batch_percent: Some(one.batch_percent),
+        batch_percent: None,
+        strategy: RolloutStrategy::default(),
         assignment: Some(one.id.clone()),
         limit: Some(NAMED),
     }
@@ -165,28 +188,33 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
     let client = client(&args.connection, global)?;
     let answer = find(&client, &args.id).await?;
     let (tag, one) = (answer.tag, changeable(answer.value)?);
-    let in_effect =
-        client.assignment_status(&one.id).await?.rollout_batch_percent.unwrap_or(one.batch_percent);
-    let patch = AssignmentPatch {
+    let status = client.assignment_status(&one.id).await?;
+    let has_stages = [&status.strategy, &status.rollout_strategy]
+        .iter()
+        .any(|how| how.stages.iter().flatten().next().is_some());
+    let in_effect = status.rollout_batch_percent.unwrap_or(one.batch_percent);
+    let patch = StagedPatch {
         selector: selector.filter(|text| !is_same(text, &one.selector)),
         priority: args.priority.filter(|priority| *priority != one.priority),
         batch_percent: args
             .batch_percent
-            .filter(|percent| *percent != one.batch_percent || *percent != in_effect),
+            .filter(|percent| *percent != one.batch_percent || *percent != in_effect || has_stages),
+        strategy: args.strategy.request(),
     };
-    if patch == AssignmentPatch::default() {
+    if patch == StagedPatch::default() {
         return finish(&client, args.output.format, "unchanged", one, None).await;
     }
     let before = as_it_is(&one);
-    let asked = PreviewRequest {
+    let asked = StagedPreview {
         selector: patch.selector.clone().unwrap_or(before.selector),
         priority: patch.priority.or(before.priority),
-        batch_percent: patch.batch_percent.or(before.batch_percent),
+        batch_percent: patch.batch_percent,
+        strategy: patch.strategy.clone(),
         ..as_it_is(&one)
     };
     let preview = looked_at(&client, &asked).await?;
     let question = format!("{}\n{}", told(&one, &patch), plan(&preview));
-    if !agree_as(args.consent, args.output.format, &preview, &question)? {
+    if !agree_as(args.consent, args.output.format, &preview.preview, &question)? {
         return Ok(());
     }
     let changed = change(&client, &one, tag, &patch).await?;
@@ -198,8 +226,8 @@ pub(super) fn is_same(text: &str, selector: &str) -> bool {
 }
 
 /// What an assignment was and is to be, a line for each.
-fn told(one: &Assignment, patch: &AssignmentPatch) -> String {
-    let AssignmentPatch { selector, priority, batch_percent } = patch;
+fn told(one: &Assignment, patch: &StagedPatch) -> String {
+    let StagedPatch { selector, priority, batch_percent, strategy } = patch;
     let mut lines = vec![format!("Change assignment {} ({}).", one.id, safe(&one.config))];
     if let Some(selector) = selector {
         lines.push(format!("selector: {} -> {}", selector_text(&one.selector), selector_text(selector)));
@@ -214,6 +242,9 @@ fn told(one: &Assignment, patch: &AssignmentPatch) -> String {
     if let Some(percent) = batch_percent {
         lines.push(format!("batches: {} % -> {percent} %", one.batch_percent));
     }
+    if !strategy.is_empty() {
+        lines.push(format!("strategy: {}", rollout::stages::strategy(strategy)));
+    }
     lines.join("\n")
 }
 
@@ -223,10 +254,10 @@ async fn change(
     client: &Client,
     shown: &Assignment,
     mut tag: Option<String>,
-    patch: &AssignmentPatch,
+    patch: &StagedPatch,
 ) -> Result<Assignment, Failure> {
     for _ in 1..TRIES {
-        match client.change_assignment(&shown.id, tag.as_deref(), patch).await {
+        match client.change_staged_assignment(&shown.id, tag.as_deref(), patch).await {
             Err(error) if error.status() == Some(412) => {
                 let now = client.assignment(&shown.id).await?;
                 if !is_as_shown(shown, &now.value) {
@@ -237,7 +268,7 @@ async fn change(
             other => return Ok(other?),
         }
     }
-    Ok(client.change_assignment(&shown.id, tag.as_deref(), patch).await?)
+    Ok(client.change_staged_assignment(&shown.id, tag.as_deref(), patch).await?)
 }
 
 fn is_as_shown(shown: &Assignment, now: &Assignment) -> bool {

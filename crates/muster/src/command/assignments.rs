@@ -2,8 +2,9 @@
 
 use api::assignments::{
     AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentQuery, AssignmentStatus,
-    AssignmentStatusPage, Preview, PreviewRequest, Progress,
+    AssignmentStatusPage, Preview, Progress, StagedPreview,
 };
+use api::components::CheckedPreview;
 use api::{Answer, Client};
 
 use super::assign::Goal;
@@ -41,6 +42,7 @@ pub(crate) fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), 
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
         AssignmentsVerb::Pause(args) => runtime.block_on(steer::pause(args, global)),
         AssignmentsVerb::Resume(args) => runtime.block_on(steer::resume(args, global)),
+        AssignmentsVerb::Approve(args) => runtime.block_on(steer::approve(args, global)),
         AssignmentsVerb::Abort(args) => runtime.block_on(steer::abort(args, global)),
         AssignmentsVerb::Rm(args) => runtime.block_on(steer::rm(args, global)),
     }
@@ -125,7 +127,11 @@ fn row(one: &AssignmentStatus) -> Vec<String> {
         one.id.clone(),
         safe(&one.config),
         one.revision.to_string(),
-        one.state.clone(),
+        one.stage
+            .phase
+            .clone()
+            .filter(|phase| phase == "awaiting approval")
+            .unwrap_or_else(|| one.state.clone()),
         format!("{applied}/{eligible}{}", rollout::note(one.unhealthy, "unhealthy")),
         failed.to_string(),
         offline.to_string(),
@@ -143,6 +149,9 @@ async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
 fn page(one: &AssignmentStatus) -> String {
     let settled = one.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let batches = match one.rollout_batch_percent.filter(|percent| *percent != one.batch_percent) {
+        _ if one.rollout_strategy.stages.as_ref().is_some_and(|stages| !stages.is_empty()) => {
+            "growing stages".to_owned()
+        }
         Some(percent) => format!("{percent} % each in this rollout (default: {} %)", one.batch_percent),
         None => format!("{} % each", one.batch_percent),
     };
@@ -154,12 +163,19 @@ fn page(one: &AssignmentStatus) -> String {
         ("state", one.state.clone()),
         ("revision", format!("{} (settled: {settled})", one.revision)),
         ("batches", batches),
+        ("strategy", rollout::stages::strategy(&one.rollout_strategy)),
         ("progress", rollout::progress(one)),
         ("created", format!("{} by {}", one.created_at, safe(&one.created_by))),
         ("updated", one.updated_at.clone()),
     ];
     if let Some(pause) = &one.pause {
-        lines.insert(5, ("paused", rollout::pause_text(pause)));
+        lines.insert(
+            5,
+            (if one.state.ends_with(" back") { "reason" } else { "paused" }, rollout::pause_text(pause)),
+        );
+    }
+    if let Some(stage) = rollout::stages::stage(one) {
+        lines.insert(5, ("stage", stage));
     }
     lines.iter().map(|(name, value)| format!("{name:<10} {value}")).collect::<Vec<_>>().join("\n")
 }
@@ -199,8 +215,8 @@ fn agent_row(agent: &AssignedAgent) -> Vec<String> {
     ]
 }
 
-pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Failure> {
-    Ok(PreviewRequest {
+pub(super) fn request(target: &Target, limit: u32) -> Result<StagedPreview, Failure> {
+    Ok(StagedPreview {
         config: target.config.clone(),
         revision: target.revision,
         selector: reach::selector(&target.reach)?,
@@ -208,6 +224,7 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Fai
         batch_percent: target.batch_percent,
         assignment: None,
         limit: Some(limit),
+        strategy: target.strategy.request(),
     })
 }
 
@@ -220,11 +237,12 @@ async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failur
         output::warning(&text);
     }
     let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();
-    output::value(args.output.format, &checked, || plan(preview), names)
+    output::value(args.output.format, &checked, || plan(&checked), names)
 }
 
 /// What would happen, in one sentence, and the agents that were asked for.
-pub(super) fn plan(preview: &Preview) -> String {
+pub(super) fn plan(checked: &CheckedPreview) -> String {
+    let preview = &checked.preview;
     if preview.matched == 0 {
         return "No agents currently match.".to_owned();
     }
@@ -241,6 +259,7 @@ pub(super) fn plan(preview: &Preview) -> String {
         counted(*outranked, "has a higher-priority assignment", "have a higher-priority assignment"),
         counted(*overridden, "is pinned", "are pinned"),
     );
+    text.push_str(&rollout::stages::plan(&checked.stages, &checked.strategy));
     if agents.is_empty() {
         return text;
     }

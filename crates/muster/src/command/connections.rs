@@ -96,6 +96,10 @@ async fn set(args: &ConnectionsSet, global: &Global) -> Result<(), Failure> {
 }
 
 fn from_flags(args: &ConnectionsSet) -> Result<ConnectionSettings, Failure> {
+    if args.metrics_to_server {
+        let own_metrics = Some(Destination { this_server: true, ..Default::default() });
+        return Ok(ConnectionSettings { own_metrics, ..Default::default() });
+    }
     let headers = args
         .header
         .iter()
@@ -144,7 +148,9 @@ fn to_json(key: &str, node: &Node) -> Result<Value, String> {
             ("heartbeat_interval_seconds", _) => {
                 scalar.text.parse::<u64>().map(Value::from).map_err(|_| expected("a whole number"))
             }
-            ("include_system_ca_certs" | "insecure_skip_verify", Meaning::Bool(value)) => Ok(value.into()),
+            ("include_system_ca_certs" | "insecure_skip_verify" | "this_server", Meaning::Bool(value)) => {
+                Ok(value.into())
+            }
             _ => Ok(scalar.text.clone().into()),
         },
     }

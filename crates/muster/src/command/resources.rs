@@ -21,17 +21,20 @@ pub(super) async fn roll_out(
     options: RolloutOptions,
     global: &Global,
 ) -> Result<(), Failure> {
-    let RolloutOptions { reach, priority, batch_percent, consent, waiting, output, connection } = options;
+    let RolloutOptions { reach, priority, batch_percent, strategy, consent, waiting, output, connection } =
+        options;
     let selector = reach::selector(&reach)?;
     let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
         assign::is_same(&selector, &one.selector) && priority.is_none_or(|priority| priority == one.priority)
     });
     let Some(one) = existing else {
-        let target = Target { config: resource, revision: Some(revision), reach, priority, batch_percent };
+        let target =
+            Target { config: resource, revision: Some(revision), reach, priority, batch_percent, strategy };
         return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
             .await;
     };
-    let args = RolloutArgs { id: one.id.clone(), batch_percent, consent, waiting, output, connection };
+    let args =
+        RolloutArgs { id: one.id.clone(), batch_percent, strategy, consent, waiting, output, connection };
     assign::set_revision(args, Goal::Number(revision), global).await
 }
 

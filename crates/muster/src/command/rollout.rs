@@ -1,5 +1,7 @@
 //! Waiting for a rollout: how far it is in words, and the exit code of how it ended.
 
+pub(super) mod stages;
+
 use std::time::Duration;
 
 use api::assignments::{Assignment, AssignmentStatus, Pause, Progress};
@@ -105,7 +107,10 @@ async fn until_over(
     until: Instant,
 ) -> Result<(AssignmentStatus, Result<(), Failure>), Failure> {
     let mut shown = Shown::new();
-    let line = |one: &AssignmentStatus| format!("assignment/{} {}: {}", one.id, one.state, progress(one));
+    let line = |one: &AssignmentStatus| {
+        let stage = stages::stage(one).map(|stage| format!("; {stage}")).unwrap_or_default();
+        format!("assignment/{} {}: {}{stage}", one.id, one.state, progress(one))
+    };
     shown.show(&line(&one));
     loop {
         if let Some(end) = ended(&one) {
@@ -130,7 +135,7 @@ async fn until_over(
 }
 
 /// How a rollout that is over ends a command; `None`: it goes on.
-fn ended(one: &Assignment) -> Option<Result<(), Failure>> {
+fn ended(one: &AssignmentStatus) -> Option<Result<(), Failure>> {
     match one.state.as_str() {
         "done" => Some(Ok(())),
         "paused" => {
@@ -141,6 +146,12 @@ fn ended(one: &Assignment) -> Option<Result<(), Failure>> {
                 one.id
             );
             Some(Err(failure.hint(hint)))
+        }
+        "rolled back" => {
+            let why = one.pause.as_ref().map_or_else(String::new, pause_text);
+            let failure = Failure::new(Kind::Partly, format!("the rollout was rolled back: {why}"));
+            let stage = stages::stage(one).unwrap_or_default();
+            Some(Err(failure.hint(format!("{stage}. Fix the revision, then roll it out again."))))
         }
         "aborted" => Some(Err(Failure::new(Kind::Partly, "the rollout was aborted"))),
         _ => None,

@@ -1,4 +1,4 @@
-//! `muster assignments pause|resume|abort|rm`: stopping rollouts, and taking assignments away. What makes no sense in the
+//! `muster assignments pause|resume|approve|abort|rm`: stopping rollouts, and taking assignments away. What makes no sense in the
 //! state of the assignment is refused before a plan is shown.
 
 use api::Client;
@@ -58,6 +58,30 @@ pub(super) async fn resume(args: AssignmentsResume, global: &Global) -> Result<(
     finish(&client, args.output.format, &what, one, limit).await
 }
 
+pub(super) async fn approve(args: AssignmentsResume, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let limit = rollout::limit(&args.waiting)?;
+    let found = find(&client, &args.id).await?;
+    let one = client.assignment_status(&found.value.id).await?;
+    if one.stage.phase.as_deref() != Some("awaiting approval") {
+        let state = one.stage.phase.as_ref().unwrap_or(&one.state);
+        let text = format!("assignment {} ({}) is {state}, not awaiting approval", one.id, safe(&one.config));
+        return Err(Failure::new(Kind::Conflict, text));
+    }
+    let question = format!(
+        "Approve stage {} of {}: {}.",
+        one.stage.number + 1,
+        safe(&one.config),
+        rollout::progress(&one)
+    );
+    if !agree(args.consent, &question)? {
+        return Ok(());
+    }
+    // Only for the version that was shown: another operator may have approved this stage meanwhile.
+    let one = client.approve_stage(&one.id, found.tag.as_deref()).await?;
+    finish(&client, args.output.format, "approved", one, limit).await
+}
+
 pub(super) async fn abort(args: AssignmentsAbort, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let one = find(&client, &args.id).await?.value;
@@ -83,7 +107,7 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     let answer = find(&client, &args.id).await?;
     let one = &answer.value;
     if args.clear {
-        let states = ["rolling", "paused", "done", "aborted"];
+        let states = ["rolling", "paused", "done", "aborted", "rolling back", "rolled back"];
         only_when(one, &states, "omit --clear to remove it without waiting for its agents")?;
     }
     let then = match args.clear {

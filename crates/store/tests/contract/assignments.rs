@@ -32,6 +32,10 @@ fn new(config: &ConfigRow) -> Assignment {
         rollout_percent: 25,
         slot: model::Slot::Config,
         batches: 0,
+        strategy: model::assignment::Strategy { soak_seconds: Some(5), ..Default::default() },
+        rollout_strategy: model::assignment::Strategy { stages: Some(vec![1, 10]), ..Default::default() },
+        rollout_started: NOW,
+        approval: Default::default(),
         pause: None,
         created_by: "ada".into(),
         created_at: NOW,
@@ -41,7 +45,7 @@ fn new(config: &ConfigRow) -> Assignment {
 }
 
 fn grant(revision: RevisionId) -> Grant {
-    Grant { revision, batch: 1, was_healthy: true, forgiven: false, at: NOW }
+    Grant::new(revision, 1, true, NOW)
 }
 
 #[tokio::test]

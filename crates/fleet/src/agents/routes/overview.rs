@@ -52,7 +52,9 @@ pub(super) async fn show(State(context): State<Context>, _: Caller) -> Result<Js
 /// The assignments that are on their way.
 async fn rollouts(context: &Context) -> Result<Vec<Assignment>, ApiError> {
     let plan = context.configs.plan();
-    let is_open = |state| !matches!(state, AssignmentState::Done | AssignmentState::Aborted);
+    let is_open = |state| {
+        !matches!(state, AssignmentState::Done | AssignmentState::Aborted | AssignmentState::RolledBack)
+    };
     let open: Vec<_> = plan.assignments().iter().filter(|one| is_open(one.state)).collect();
     if open.is_empty() {
         return Ok(Vec::new());

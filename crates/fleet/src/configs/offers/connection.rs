@@ -12,9 +12,9 @@ use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
 
 use super::{Common, Offers, Outcome};
-use crate::configs::Plan;
 use crate::configs::placed::fit_for_people;
 use crate::configs::profile::{DEFAULT_HEARTBEAT, Profile};
+use crate::configs::{Plan, own_metrics};
 use crate::opamp::{LiveAgent, OfferedCredential};
 
 /// The slots, in the order of their hash segments.
@@ -128,6 +128,10 @@ fn compose(
     }
     let hash = offers.settings.next(slots, pending);
     let mut settings = Profile::merge(profiles.into_iter().flatten().filter(|_| hash.slots == slots));
+    if settings.own_metrics.is_some() && profiles.iter().flatten().any(|profile| profile.metrics_to_server) {
+        settings.own_metrics =
+            Some(own_metrics::destination(agent, plan, common.tls, common.server_ca.as_deref()));
+    }
     settings.hash =
         hash.slots.iter().chain([&hash.credential]).flat_map(|segment| segment.to_be_bytes()).collect();
     if pending == Some(hash.credential) {

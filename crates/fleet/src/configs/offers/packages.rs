@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::assignment::Desired;
 use model::assignment::slot::PACKAGE_PREFIX;
+use model::assignment::{Desired, Given};
 use model::{AssignmentId, Attributes, RevisionId, Slot};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::PackagesOffer;
@@ -140,6 +140,27 @@ impl Statuses {
             (Some(one), _) => one.outcome.clone(),
             (None, Some(error)) => Outcome::Failed(error.to_string()),
             (None, None) => Outcome::Offered,
+        }
+    }
+
+    /// The version of an assignment's package that the agent has installed.
+    pub(super) fn has(&self, plan: &Plan, id: AssignmentId) -> Given {
+        let status = self.iter().find(|one| Some(&*one.name) == package_name(plan, id));
+        match status.filter(|one| one.has.is_some() || !one.version.is_empty()) {
+            Some(one) => {
+                let build = one.has.and_then(|hash| plan.catalogue.by_hash(&hash));
+                build.map_or(Given::Unknown, |build| Given::Revision(build.row.revision))
+            }
+            // An agent need not report the executable that it was installed with.
+            None if plan
+                .assignment(id)
+                .and_then(model::Assignment::goal)
+                .and_then(|goal| plan.catalogue.build(goal, &self.platform))
+                .is_some_and(|build| build.row.file.addon) =>
+            {
+                Given::Empty
+            }
+            None => Given::Unknown,
         }
     }
 

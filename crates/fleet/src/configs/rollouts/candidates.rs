@@ -15,6 +15,8 @@ use crate::opamp::LiveAgent;
 
 /// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+/// The same for a rollout that soaks, and for a rollback.
+pub(super) const STAGED_RECONNECT_GRACE: Duration = Duration::from_secs(60);
 
 impl Rollouts {
     /// Whether there are too few candidates only because the server has just restarted. Going on would release a short
@@ -24,8 +26,9 @@ impl Rollouts {
         assignment: &Assignment,
         candidates: u64,
     ) -> Result<bool, StoreError> {
-        let just_restarted =
-            assignment.created_at < self.started && clock::now().since(self.started) < RECONNECT_GRACE;
+        let soak = assignment.rollout_strategy.soaks(assignment.rollout_percent).0;
+        let grace = if soak.is_zero() { RECONNECT_GRACE } else { STAGED_RECONNECT_GRACE };
+        let just_restarted = assignment.created_at < self.started && clock::now().since(self.started) < grace;
         if !just_restarted || candidates >= assignment.batch_size || assignment.settled == assignment.target {
             return Ok(false);
         }

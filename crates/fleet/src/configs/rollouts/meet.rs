@@ -1,11 +1,10 @@
-//! The machines of rollouts: made when one begins or the server starts, told who is there, let go of when it ends.
+//! The machines of rollouts: made when one begins or the server starts, let go of when it ends.
 
 use std::collections::HashMap;
-use std::time::Instant;
 
-use model::assignment::{Rollout, Standing};
-use model::{AssignmentId, AssignmentState, ConfigState, Grant, RevisionId, UnixMillis};
-use server_base::clock;
+use model::assignment::{Desired, Rollout, Standing};
+use model::{Assignment, AssignmentId, AssignmentState, ConfigState, Grant, RevisionId, UnixMillis};
+use opamp_proto::InstanceUid;
 use store::StoreError;
 
 use super::super::Plan;
@@ -19,9 +18,11 @@ impl Rollouts {
         let configs = self.configs.clone();
         let _changing = configs.changing.lock().await;
         let plan = self.configs.plan();
-        self.running.retain(|id, (target, _)| {
-            plan.assignment(*id)
-                .is_some_and(|one| one.state == AssignmentState::Rolling && one.target == Some(*target))
+        self.running.retain(|id, ((target, started), _)| {
+            plan.assignment(*id).is_some_and(|one| {
+                (one.state, one.target, one.rollout_started)
+                    == (AssignmentState::Rolling, Some(*target), *started)
+            })
         });
         for assignment in plan.assignments() {
             if let (AssignmentState::Rolling, Some(target)) = (assignment.state, assignment.target) {
@@ -48,8 +49,9 @@ impl Rollouts {
             });
             fresh.extend(released);
         }
-        for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.revision == target) {
+        for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.is_for(target)) {
             match rollout.has(uid) {
+                false if self.is_elsewhere(uid, assignment) => {}
                 false => fresh.push((uid, *grant)),
                 true if grant.forgiven => rollout.pardon(uid),
                 true => {}
@@ -73,21 +75,17 @@ impl Rollouts {
                 rollout.hear(uid, standing, healthy);
             }
         }
-        self.running.insert(id, (target, rollout));
+        rollout.configure(assignment);
+        self.running.insert(id, ((target, assignment.rollout_started), rollout));
         Ok(())
     }
 
-    /// Tells each machine which of the agents that it waits for are there, and how seldom they poll.
-    pub(super) fn look_around(&mut self) {
-        self.looked = Instant::now();
-        let now = clock::now();
-        for (_, rollout) in self.running.values_mut() {
-            for uid in rollout.unsettled() {
-                let agent = self.server.agents().get(uid);
-                let is_there = agent.as_ref().is_some_and(|agent| !agent.data().is_silent());
-                let gap = agent.and_then(|agent| agent.data().rhythm().gap.usual());
-                rollout.look(uid, is_there, gap, now);
-            }
-        }
+    /// Whether another assignment or an override has taken an agent since it was released.
+    fn is_elsewhere(&self, uid: InstanceUid, assignment: &Assignment) -> bool {
+        let tracked =
+            self.server.agents().get(uid).and_then(|agent| self.configs.tracked(&agent, assignment.slot));
+        tracked.is_some_and(|one| {
+            one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id)
+        })
     }
 }

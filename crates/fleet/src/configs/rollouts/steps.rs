@@ -1,9 +1,13 @@
 //! What the steps of a rollout change, and how they stand in the audit trail and the log.
 
-use model::assignment::rollout::ANSWER_WITHIN;
-use model::assignment::{Fault, FaultKind};
-use model::{Assignment, AssignmentId, AssignmentState, Grant, RevisionId, UnixMillis};
+use model::assignment::delivery::Verdict;
+use model::assignment::rollout::{ANSWER_WITHIN, RESTART_LOOP};
+use model::assignment::strategy::OnFailure;
+use model::assignment::{ApprovalState, Fault, FaultKind};
+use model::{Assignment, AssignmentId, AssignmentState, RevisionId, UnixMillis};
 use opamp_proto::InstanceUid;
+use serde_json::json;
+use store::webhooks::{Event, EventKind};
 use store::{AssignmentChange, AuditEntry, StoreError};
 
 use super::super::Plan;
@@ -14,8 +18,10 @@ use super::Rollouts;
 const NAMED: usize = 5;
 
 impl Rollouts {
-    pub(super) async fn pause(
+    /// Pauses a rollout, or rolls it back.
+    pub(super) async fn stop(
         &self,
+        plan: &Plan,
         assignment: &Assignment,
         fault: Fault,
         now: UnixMillis,
@@ -29,17 +35,37 @@ impl Rollouts {
             self.configs.tracked(&agent, assignment.slot).map(|tracked| tracked.place.reason)
         };
         let said = left.or_else(|| {
-            let uid = fault.agent?;
+            let uid =
+                fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;
             self.faults.get(&(uid, assignment.slot)).cloned().or_else(|| live(uid))
         });
-        let text = said.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
+        let rollout = self.running.get(&assignment.id).map(|(_, rollout)| rollout);
+        let mut text = said.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
             FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
             FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
+            FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
+            FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
+            FaultKind::Telemetry => {
+                match rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.verdict(uid)) {
+                    Some(Verdict::Failing(symptom)) => symptom.describe().to_owned(),
+                    _ => "it stopped delivering".to_owned(),
+                }
+            }
             _ => self.no_answer(assignment.id, fault.agent),
         });
-        let state = AssignmentState::Paused;
-        let pause = Some(Fault { text, ..fault });
-        Ok(AssignmentChange::of(Assignment { state, pause, updated_at: now, ..assignment.clone() }))
+        if let Some(status) = rollout.map(|rollout| rollout.status(now)).filter(|status| status.allowed > 0) {
+            let (failed, released, allowed) = (status.failed, status.released, status.allowed);
+            text += &format!(
+                "; {failed} of {released} released agents failed, with a failure budget of {allowed}"
+            );
+        }
+        // A revision that is already settled has no previous one to return to.
+        let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
+            && assignment.settled != assignment.target;
+        let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
+        let to =
+            Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
+        Ok(AssignmentChange { revert, event: event(plan, &to), ..AssignmentChange::of(to) })
     }
 
     /// Who left, by name.
@@ -70,21 +96,20 @@ impl Rollouts {
     }
 }
 
-pub(super) fn release(
-    assignment: &Assignment,
-    target: RevisionId,
-    candidates: Vec<(InstanceUid, bool)>,
-    count: u64,
-    now: UnixMillis,
-) -> AssignmentChange {
-    let batch = assignment.batches + 1;
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let grant = candidates.into_iter().take(count).map(|(uid, was_healthy)| {
-        (uid, Grant { revision: target, batch, was_healthy, forgiven: false, at: now })
-    });
-    let grant = grant.collect();
-    let assignment = Assignment { batches: batch, updated_at: now, ..assignment.clone() };
-    AssignmentChange { grant, ..AssignmentChange::of(assignment) }
+/// What webhooks are told about a rollout that has stopped.
+pub(super) fn event(plan: &Plan, to: &Assignment) -> Option<Event> {
+    let (known, fault) = (plan.revision(to.target?)?, to.pause.as_ref()?);
+    let (kind, what) = match to.state {
+        AssignmentState::RollingBack => (EventKind::RolloutRolledBack, "rolled back"),
+        _ => (EventKind::RolloutPaused, "paused"),
+    };
+    let (name, revision) = (&known.config, known.number);
+    let reason = format!("{}: {}", fault.kind.as_str(), plan.secrets.mask(&fault.text));
+    Some(Event {
+        kind,
+        text: format!("Rollout of {name} revision {revision} {what}: {reason}"),
+        data: json!({ "assignment": to.id.to_string(), "name": name, "revision": revision, "reason": reason }),
+    })
 }
 
 pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMillis) -> AssignmentChange {
@@ -105,20 +130,41 @@ pub(super) fn entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
     let action = match to.state {
         AssignmentState::Done => "assignment.done",
         AssignmentState::Paused => "assignment.pause",
-        _ => "assignment.release",
+        AssignmentState::RollingBack => "assignment.rollback",
+        AssignmentState::RolledBack => "assignment.rolled-back",
+        _ if !change.grant.is_empty() => "assignment.release",
+        _ if plan.assignment(to.id).is_some_and(|from| from.approval != to.approval) => {
+            "assignment.await-approval"
+        }
+        _ => "assignment.failure",
     };
     let before = plan.assignment(to.id).map(|from| told(plan, from));
     let mut after = told(plan, to);
     after["released"] = change.grant.len().into();
+    if !change.failed.is_empty() {
+        let named =
+            change.failed.iter().take(NAMED).map(|(uid, kind)| (uid.to_string(), json!(kind.as_str())));
+        after["failed"] = change.failed.len().into();
+        after["failed_agents"] = named.collect();
+    }
     AuditEntry::of_system(to.updated_at, action, format!("assignment/{}", to.id)).with(before, Some(after))
 }
 
-pub(super) fn in_words(assignment: &Assignment, released: usize) -> String {
-    match (&assignment.state, &assignment.pause) {
-        (AssignmentState::Rolling, _) => format!("batch {} with {released} agents", assignment.batches),
-        (AssignmentState::Paused, Some(fault)) => {
+pub(super) fn in_words(change: &AssignmentChange) -> String {
+    let (assignment, released) = (&change.assignment, change.grant.len());
+    match (assignment.state, &assignment.pause) {
+        (AssignmentState::Rolling, _) if released > 0 => {
+            format!("batch {} with {released} agents", assignment.batches)
+        }
+        (AssignmentState::Rolling, _)
+            if change.failed.is_empty() && assignment.approval == ApprovalState::Pending =>
+        {
+            "awaiting approval".to_owned()
+        }
+        (AssignmentState::Rolling, _) => format!("{} agents failed, within the budget", change.failed.len()),
+        (state @ (AssignmentState::Paused | AssignmentState::RollingBack), Some(fault)) => {
             let agent = fault.agent.map(|uid| format!(" on agent {uid}")).unwrap_or_default();
-            format!("paused, {}{agent}: {}", fault.kind.as_str(), fault.text)
+            format!("{state}, {}{agent}: {}", fault.kind.as_str(), fault.text)
         }
         (state, _) => state.to_string(),
     }

@@ -2,8 +2,8 @@
 //! assignment reaches is in `reach`, overrides of single agents in `overrides`.
 
 use api::assignments::{
-    AssignmentPatch, AssignmentQuery, AssignmentStatus as AssignmentJson, AssignmentStatusPage,
-    DeleteAssignment, NewAssignment, SetRevision,
+    AssignmentQuery, AssignmentStatus as AssignmentJson, AssignmentStatusPage, DeleteAssignment,
+    StagedAssignment, StagedPatch, StagedRevision,
 };
 use axum::Json;
 use axum::extract::State;
@@ -18,8 +18,8 @@ use server_base::http::request::{Body, Parameters, PathPart};
 use server_base::http::version::{IfMatch, Tagged};
 use store::RevisionRow;
 
-use super::config_json;
 use super::configs::unknown as unknown_config;
+use super::{config_json, strategy};
 use crate::configs::{NewRollout, Plan};
 use crate::context::Context;
 
@@ -33,8 +33,11 @@ pub(super) async fn list(
     parameters: Parameters,
 ) -> Result<Json<AssignmentStatusPage>, ApiError> {
     let parameters = parameters.only(&["config", "state", "limit", "cursor"])?;
-    let state: Option<AssignmentState> =
-        parameters.parse("state", "rolling, paused, done, aborted or clearing", |text| text.parse().ok())?;
+    let state: Option<AssignmentState> = parameters.parse(
+        "state",
+        "rolling, paused, done, aborted, clearing, rolling back or rolled back",
+        |text| text.parse().ok(),
+    )?;
     let after =
         parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
     let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
@@ -56,19 +59,21 @@ pub(super) async fn list(
 
 /// Assigns a revision to agents matching a selector and starts a rollout. Requires the operator role.
 #[utoipa::path(post, path = "/assignments", operation_id = "create_assignment", tag = "assignments",
-    request_body = NewAssignment,
+    request_body = StagedAssignment,
     responses((status = CREATED, description = "The rollout has started.", body = AssignmentJson)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
-    Body(new): Body<NewAssignment>,
+    Body(new): Body<StagedAssignment>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let NewAssignment { config, revision, selector: text, priority, batch_percent } = new;
+    let StagedAssignment { config, revision, selector: text, priority, batch_percent, strategy: asked } = new;
+    let how = strategy::parse(asked)?;
     let (row, slot) = revision_of(&context, &config, revision).await?;
     let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
     let told = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
-        "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT) });
+        "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
+        "strategy": strategy::in_effect(&how, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -76,6 +81,7 @@ pub(super) async fn create(
         selector: selector(&text)?,
         priority,
         batch_percent: batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
+        strategy: how,
         author: caller.name(),
     };
     let entry = caller.entry("assignment.create", "assignment").with(None, Some(told));
@@ -98,22 +104,25 @@ pub(super) async fn show(
     answer(&context, found.clone()).await
 }
 
-/// Updates an assignment's selector, priority or batch size. Requires the operator role.
+/// Updates an assignment's selector, priority, batch size or strategy. Requires the operator role.
 #[utoipa::path(patch, path = "/assignments/{id}", operation_id = "change_assignment", tag = "assignments",
-    params(("id" = String, Path, description = "The assignment's id.")), request_body = AssignmentPatch,
+    params(("id" = String, Path, description = "The assignment's id.")), request_body = StagedPatch,
     responses((status = OK, description = "The updated assignment.", body = AssignmentJson)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
     PathPart(id): PathPart,
     version: IfMatch,
-    Body(patch): Body<AssignmentPatch>,
+    Body(patch): Body<StagedPatch>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.change", format!("assignment/{id}")));
     let to = patch.selector.as_deref().map(selector).transpose()?;
     let batch_percent = percent(patch.batch_percent)?;
+    let how = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
     let amend = move |assignment: &mut Assignment| {
+        assignment.strategy = how.clone().over(&assignment.strategy);
+        assignment.rollout_strategy = how.over(&assignment.rollout_strategy);
         if let Some(selector) = to {
             assignment.selector = selector;
         }
@@ -128,14 +137,14 @@ pub(super) async fn change(
 /// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/revision", operation_id = "set_assignment_revision",
     tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
-    request_body = SetRevision,
+    request_body = StagedRevision,
     responses((status = OK, description = "The rollout has started.", body = AssignmentJson)))]
 pub(super) async fn set_revision(
     State(context): State<Context>,
     caller: Caller,
     PathPart(id): PathPart,
     version: IfMatch,
-    Body(SetRevision { revision, batch_percent }): Body<SetRevision>,
+    Body(StagedRevision { revision, batch_percent, strategy: asked }): Body<StagedRevision>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.configs.plan();
@@ -143,10 +152,8 @@ pub(super) async fn set_revision(
     let row = context.store.revision(found.config, revision).await?.map(|(row, _)| row);
     let row =
         row.ok_or_else(|| ApiError::not_found(format!("the configuration has no revision {revision}")))?;
-    // Going back is for everybody at once: a bad revision is to go, and the older one is known.
-    let goal = found.goal().and_then(|id| plan.revision(id)).map(|known| known.number);
-    let is_back = goal.is_some_and(|goal| revision < goal);
-    let (id, batch) = (found.id, percent(batch_percent)?.or(is_back.then_some(100)));
+    let (id, batch) =
+        (found.id, strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(asked)?));
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
     answer(&context, changed).await

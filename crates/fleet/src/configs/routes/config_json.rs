@@ -11,12 +11,14 @@ use api::configs::{
     Change, ConfigDetail, ConfigProblem, ConfigSummary, Diff, DiffLine, File, FileDiff, FileSummary,
     Revision, RevisionSummary,
 };
+use model::assignment::rollout::Status;
 use model::{Assignment, AssignmentId, AssignmentState, ConfigState};
 use opamp_proto::InstanceUid;
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
 use store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
 
+use super::strategy;
 use crate::configs::{Plan, checked};
 use crate::context::Context;
 
@@ -115,6 +117,7 @@ pub(crate) struct Figures {
     counts: Vec<AssignmentCount>,
     matches: HashMap<AssignmentId, MatchCounts>,
     agents: HashMap<InstanceUid, AgentName>,
+    statuses: HashMap<AssignmentId, Status>,
 }
 
 impl Figures {
@@ -130,13 +133,14 @@ impl Figures {
             matches: context.configs.match_counts(plan).await?,
             counts: context.store.assignment_counts().await?,
             agents: context.store.agent_names(stopped_by).await?,
+            statuses: server_base::lock(&context.configs.statuses).clone(),
         })
     }
 }
 
 /// An assignment with how far its agents are.
 pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatus {
-    let Figures { plan, counts, matches, agents } = figures;
+    let Figures { plan, counts, matches, agents, statuses } = figures;
     let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
     let said = |text: &String| (!text.is_empty()).then(|| text.clone());
     let number =
@@ -151,6 +155,9 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
     status.version = known.and_then(|known| known.version());
     status.unhealthy = counts.iter().filter(has_applied).map(|count| count.unhealthy).sum();
     status.rollout_batch_percent = Some(one.rollout_percent.into());
+    status.strategy = strategy::json(&one.strategy);
+    status.rollout_strategy = strategy::in_effect(&one.rollout_strategy, one.rollout_percent);
+    status.stage = strategy::stage(plan, one, statuses.get(&one.id));
     status.assignment = AssignmentJson {
         id: one.id.to_string(),
         config: known.map(|known| known.config.clone()).unwrap_or_default(),

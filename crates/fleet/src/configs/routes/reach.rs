@@ -2,19 +2,20 @@
 
 use api::assignments::{
     AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
-    PreviewRequest, RevisionRef,
+    RevisionRef, StagedPreview,
 };
 use api::components::CheckedPreview;
 use axum::Json;
 use axum::extract::State;
-use model::assignment::{DEFAULT_BATCH_PERCENT, rollout::batch_size};
-use model::{ConfigState, Slot};
+use model::assignment::DEFAULT_BATCH_PERCENT;
+use model::{ConfigState, Selector, Slot};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
 use store::{AgentQuery, PreviewOutcome};
 
 use super::assignments::{find, percent, revision_of, selector};
+use super::strategy;
 use crate::configs::Plan;
 use crate::configs::missing_components;
 use crate::configs::preview::Proposal;
@@ -74,29 +75,47 @@ pub(super) async fn agents(
 
 /// Previews which agents would get a revision, and why others would not. Changes nothing.
 #[utoipa::path(post, path = "/assignments/preview", operation_id = "preview_assignment", tag = "assignments",
-    request_body = PreviewRequest, responses((status = OK, description = "The agents that would receive \
+    request_body = StagedPreview, responses((status = OK, description = "The agents that would receive \
          it.", body = CheckedPreview)))]
 pub(super) async fn preview(
     State(context): State<Context>,
     _: Caller,
-    Body(request): Body<PreviewRequest>,
+    Body(request): Body<StagedPreview>,
 ) -> Result<Json<CheckedPreview>, ApiError> {
-    let PreviewRequest { config, revision, selector: text, priority, batch_percent, assignment, limit } =
-        request;
+    let StagedPreview {
+        config,
+        revision,
+        selector: text,
+        priority,
+        batch_percent,
+        assignment,
+        limit,
+        strategy: asked,
+    } = request;
     let (row, slot) = revision_of(&context, &config, revision).await?;
     let plan = context.configs.plan();
     let like = assignment.as_deref().map(|id| find(&plan, id)).transpose()?;
-    let percent =
-        percent(batch_percent)?.or(like.map(|one| one.batch_percent)).unwrap_or(DEFAULT_BATCH_PERCENT);
+    let (percent, asked) = (percent(batch_percent)?, strategy::parse(asked)?);
+    let (percent, how) = match like {
+        Some(one) => strategy::inherit(&plan, (one, &row), percent, asked),
+        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), asked),
+    };
     let priority = priority.or(like.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);
     let selector = selector(&text)?;
     let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
     let found = context.configs.preview(proposal, row.id, limit).await?;
-    let batches = match found.gets {
-        0 => 0,
-        gets => gets.div_ceil(batch_size(gets, percent)),
+    let canaries = match how.canary().map(Selector::parse) {
+        Some(Ok(canary)) => {
+            let both = Selector::try_new([selector.requirements(), canary.requirements()].concat());
+            let both = both.map_err(|error| {
+                ApiError::unprocessable(Some("strategy.canary".into()), error.to_string())
+            })?;
+            context.configs.preview(Proposal { selector: &both, ..proposal }, row.id, 1).await?.gets
+        }
+        _ => 0,
     };
+    let stages = how.stage_sizes(percent, found.gets, canaries);
     let preview = Preview {
         matched: found.matched,
         gets: found.gets,
@@ -105,12 +124,17 @@ pub(super) async fn preview(
         incapable: found.not_configurable,
         outranked: found.outranked,
         overridden: found.overridden,
-        batches: u32::try_from(batches).unwrap_or(u32::MAX),
+        batches: u32::try_from(stages.len()).unwrap_or(u32::MAX),
         total: found.matched,
         agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent)).collect(),
     };
     let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
-    Ok(Json(CheckedPreview { preview, missing_components }))
+    Ok(Json(CheckedPreview {
+        preview,
+        missing_components,
+        stages,
+        strategy: strategy::in_effect(&how, percent),
+    }))
 }
 
 fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent) -> PreviewAgent {

@@ -1,15 +1,18 @@
-//! The verbs of a rollout: stopped, resumed and ended by an operator.
+//! The verbs of a rollout: stopped, resumed, approved and ended by an operator; and its timeline.
 
-use api::assignments::{AssignmentStatus as AssignmentJson, Reason};
+use api::assignments::{AssignmentStatus as AssignmentJson, Reason, RolloutPoint, RolloutTimeline};
+use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use model::Role;
+use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart};
 use server_base::http::version::IfMatch;
+use store::assignments::RolloutSample;
 
-use super::assignments::{answer, assignment_id};
+use super::assignments::{answer, assignment_id, find};
 use crate::context::Context;
 
 /// The longest reason, in characters.
@@ -66,6 +69,48 @@ pub(super) async fn abort(
     let text = reason_text(&context, reason, || format!("aborted by {}", caller.name()))?;
     let aborted = context.configs.abort(&context.server, id, version.0, text, entry).await?;
     answer(&context, aborted).await
+}
+
+/// Approves the next stage of a rollout that awaits approval. Requires the operator role.
+#[utoipa::path(post, path = "/assignments/{id}/approve", operation_id = "approve_stage", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")),
+    responses((status = OK, description = "Approved.", body = AssignmentJson)))]
+pub(super) async fn approve(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    version: IfMatch,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.approve", format!("assignment/{id}")));
+    let approved = context.configs.approve(&context.server, id, version.0, entry).await?;
+    answer(&context, approved).await
+}
+
+/// Shows the course of the current or last rollout.
+#[utoipa::path(get, path = "/assignments/{id}/timeline", operation_id = "show_rollout_timeline", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")),
+    responses((status = OK, description = "The samples.", body = RolloutTimeline)))]
+pub(super) async fn timeline(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<RolloutTimeline>, ApiError> {
+    let id = find(&context.configs.plan(), &id)?.id;
+    let point =
+        |RolloutSample { at, state, stage, released, healthy, failed, reverted, rates }| RolloutPoint {
+            at: rfc3339(at),
+            state: state.to_string(),
+            stage,
+            released,
+            healthy,
+            failed,
+            reverted,
+            updated_sent_per_second: rates[0],
+            others_sent_per_second: rates[1],
+        };
+    let samples = context.store.rollout_samples(id).await?;
+    Ok(Json(RolloutTimeline { points: samples.into_iter().map(point).collect() }))
 }
 
 fn reason_text(

@@ -2,17 +2,18 @@
 
 use proptest::prelude::*;
 
-use super::super::RevisionId;
+use super::super::{Grant, RevisionId, Standing};
+use super::released::Released;
 use super::*;
 
-fn uid(number: u64) -> InstanceUid {
+pub(super) fn uid(number: u64) -> InstanceUid {
     let mut bytes = [1; 16];
     bytes[..8].copy_from_slice(&number.to_be_bytes());
     InstanceUid::try_from_slice(&bytes).unwrap()
 }
 
 fn grant(at: i64) -> Grant {
-    Grant { revision: RevisionId(2), batch: 1, was_healthy: true, forgiven: false, at: UnixMillis(at) }
+    Grant::new(RevisionId(2), 1, true, UnixMillis(at))
 }
 
 fn released(count: u64, size: u64) -> Rollout {
@@ -23,7 +24,7 @@ fn released(count: u64, size: u64) -> Rollout {
 
 fn pause(step: Step) -> Fault {
     match step {
-        Step::Pause(fault) => fault,
+        Step::Stop(fault) => fault,
         other => panic!("{other:?}"),
     }
 }
@@ -212,14 +213,15 @@ proptest! {
                             prop_assert!(count <= size && count > 0);
                             let is_over = |one: &Released| one.is_settled() || one.gone.is_some_and(|_| now >= one.due());
                             prop_assert!(before.released.values().all(is_over));
-                            prop_assert!(before.released.values().all(|one| one.fault(now).is_none()));
+                            prop_assert!(before.released.values().all(|one| one.fault(before.gates(), now).is_none()));
                             for number in next..next + count {
                                 rollout.release(uid(number), &Grant { at: now, ..grant(0) });
                             }
                             next += count;
                         }
+                        Step::AskApproval => prop_assert!(false, "no approval was asked for"),
                         Step::Finish => prop_assert_eq!(next, 20),
-                        Step::Pause(fault) => prop_assert!(fault.agent.is_some_and(|uid| before.has(uid))),
+                        Step::Stop(fault) => prop_assert!(fault.agent.is_some_and(|uid| before.has(uid))),
                         Step::Wait(Some(due)) => prop_assert!(due > now),
                         Step::Wait(None) => prop_assert!(before.released.values().any(|one| one.gone.is_some())),
                     }

@@ -1,0 +1,182 @@
+//! Staged rollouts: the strategy, the requests that carry one, and a rollout's stage and timeline.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// How a rollout proceeds. In a request, omitted fields keep the assignment's value or the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RolloutStrategy {
+    /// How long the first stage must stay healthy, up to 7 days. Default: 60, or 0 for a single batch of 100%.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub soak_seconds: Option<u64>,
+    /// The same for later stages. Default: a quarter of `soak_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub later_soak_seconds: Option<u64>,
+    /// Up to 20 increasing, cumulative percentages, such as `[1, 10, 50]`; a final 100 is implied. Empty: equal
+    /// batches of `batch_percent`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stages: Option<Vec<u32>>,
+    /// A selector for the agents of an extra first stage. Empty: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<String>,
+    /// After which stages an operator must approve: `none` (default), `first` or `every`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approval: Option<String>,
+    /// How many agents may fail: a count such as `2`, or a share of the released agents such as `5%`. Default: `0`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure_budget: Option<String>,
+    /// `pause` (default) or `rollback`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<String>,
+    /// Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub telemetry_gate: Option<bool>,
+}
+
+impl RolloutStrategy {
+    /// Whether no field is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Body of `POST /assignments`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = NewAssignment)]
+pub struct StagedAssignment {
+    /// A configuration's name, `package/NAME` or `connection/NAME`.
+    pub config: String,
+    /// Default: the latest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u32>,
+    /// Agent selector; empty matches every agent.
+    pub selector: String,
+    /// Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i32>,
+    /// 1 to 100. Default: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// For this rollout, and the default for later ones.
+    #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
+    pub strategy: RolloutStrategy,
+}
+
+/// Body of `PATCH /assignments/{id}`. Omitted fields are unchanged.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = AssignmentPatch)]
+pub struct StagedPatch {
+    /// Agent selector.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// Priority; the highest wins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i32>,
+    /// 1 to 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// For the rollout in progress and for later ones.
+    #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
+    pub strategy: RolloutStrategy,
+}
+
+/// Body of `POST /assignments/{id}/revision`: a rollout to another revision, newer or older.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = SetRevision)]
+pub struct StagedRevision {
+    /// The revision's number.
+    pub revision: u32,
+    /// 1 to 100. Default: the assignment's batch size or stages, or 100 for an older revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// For this rollout only.
+    #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
+    pub strategy: RolloutStrategy,
+}
+
+/// Body of `POST /assignments/preview`: a dry run of creating or updating an assignment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PreviewRequest)]
+pub struct StagedPreview {
+    /// A configuration's name, `package/NAME` or `connection/NAME`.
+    pub config: String,
+    /// Default: the latest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u32>,
+    /// Agent selector; empty matches every agent.
+    pub selector: String,
+    /// Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i32>,
+    /// 1 to 100. Default: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// The assignment to update. Omit to preview a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assignment: Option<String>,
+    /// Maximum number of agents to list, 0 to 500. Default: 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u32>,
+    /// As in the request that starts the rollout.
+    #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
+    pub strategy: RolloutStrategy,
+}
+
+/// Where the current or last rollout stands.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutStage {
+    /// How many stages were released.
+    pub number: u32,
+    /// While `rolling`: `applying`, `soaking`, `verifying` (a gate lacks evidence) or `awaiting approval`.
+    pub phase: Option<String>,
+    /// While `soaking`, when that ends at the earliest, RFC 3339.
+    pub soak_ends_at: Option<String>,
+    /// Agents that failed a gate and count against the failure budget.
+    pub failures: u64,
+    /// How many the budget allows for the agents released so far.
+    pub failures_allowed: u64,
+    /// Released agents that the telemetry gate watches.
+    pub telemetry_agents: u64,
+    /// Agents that an automatic rollback returns to their previous revision.
+    pub reverted: u64,
+    /// Agents that it cannot return, because the server does not have what they ran before.
+    pub not_reverted: u64,
+    /// When the rollout started, RFC 3339.
+    pub started_at: String,
+}
+
+/// Response of `GET /assignments/{id}/timeline`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutTimeline {
+    /// Samples of the current or last rollout, oldest first: one at each change of stage or state, and one every
+    /// 2 seconds or 1% of the rollout's age.
+    pub points: Vec<RolloutPoint>,
+}
+
+/// A rollout at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutPoint {
+    /// RFC 3339 timestamp.
+    pub at: String,
+    /// The assignment's state.
+    pub state: String,
+    /// How many stages were released.
+    pub stage: u32,
+    /// Agents that were released.
+    pub released: u64,
+    /// Of those, how many run the revision and have passed every gate so far.
+    pub healthy: u64,
+    /// Of those, how many failed a gate.
+    pub failed: u64,
+    /// Of those, how many are back on their previous revision.
+    pub reverted: u64,
+    /// Mean items sent per second by a released agent; `null` without own metrics.
+    pub updated_sent_per_second: Option<f64>,
+    /// The same for the assignment's other agents.
+    pub others_sent_per_second: Option<f64>,
+}

@@ -1,0 +1,95 @@
+//! The server as the destination of the agents' own metrics: OTLP/HTTP on the OpAMP port. Each agent is offered its own
+//! credential, which works while it is connected and assigned such a profile, and only for its own counts.
+
+use std::time::Duration;
+
+use http::{HeaderMap, StatusCode, header};
+use model::{Slot, TokenHash};
+use opamp_proto::{InstanceUid, wire};
+use opamp_server::{Server, Transport, UploadRefusal, UploadSink};
+use server_base::clock;
+
+use super::{Configs, Plan};
+use crate::OPAMP_PATH;
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::telemetry::otlp::Report;
+
+/// Below the OpAMP path, so that a proxy that forwards one forwards both.
+const PATH: &str = "/metrics";
+/// The largest export, uncompressed.
+const MAX_EXPORT: usize = 1 << 20;
+/// The shortest time between two exports of an agent.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Serves the endpoint on the server's listeners.
+pub(crate) fn mount(server: &Server<Endpoint>) {
+    server.set_upload(format!("{OPAMP_PATH}{PATH}"), MAX_EXPORT, accept);
+}
+
+fn authorization(plan: &Plan, uid: InstanceUid) -> String {
+    format!("Bearer {uid}.{}", hex::encode(plan.secrets.sealer.fingerprint("own-metrics", uid.as_bytes())))
+}
+
+/// The settings that point an agent at this server.
+pub(super) fn destination(
+    agent: &LiveAgent,
+    plan: &Plan,
+    tls: bool,
+    server_ca: Option<&str>,
+) -> wire::TelemetryConnectionSettings {
+    let origin = &agent.principal().origin;
+    let header =
+        wire::Header { key: "Authorization".into(), value: authorization(plan, agent.instance_uid()) };
+    wire::TelemetryConnectionSettings {
+        destination_endpoint: origin.endpoint(Transport::Http, tls) + PATH,
+        headers: Some(wire::Headers { headers: vec![header] }),
+        tls: server_ca
+            .filter(|_| tls && !origin.forwarded_tls)
+            .map(|pem| wire::TlsConnectionSettings { ca_pem_contents: pem.to_owned(), ..Default::default() }),
+        ..Default::default()
+    }
+}
+
+impl Configs {
+    /// Whether an agent is asked to send its metrics to this server.
+    pub(super) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
+        let desired = self.tracked(agent, Slot::Telemetry).map(|tracked| tracked.desired);
+        desired.is_some_and(|desired| self.plan().profile(desired).is_some_and(|one| one.metrics_to_server))
+    }
+}
+
+fn authenticate(server: &Server<Endpoint>, headers: &HeaderMap) -> Option<InstanceUid> {
+    let configs = &server.handler().configs;
+    let presented = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let uid = presented.strip_prefix("Bearer ")?.split_once('.')?.0.parse().ok()?;
+    // Comparing hashes reveals nothing about the credential through timing.
+    let is_valid = TokenHash::of(presented) == TokenHash::of(&authorization(&configs.plan(), uid));
+    (is_valid && configs.collects_metrics_of(&*server.agents().get(uid)?)).then_some(uid)
+}
+
+fn accept(server: &Server<Endpoint>, headers: &HeaderMap) -> Result<UploadSink, UploadRefusal> {
+    let unauthorized =
+        "send the headers from the own_metrics offer; they are valid while the agent is connected";
+    let uid = authenticate(server, headers).ok_or((StatusCode::UNAUTHORIZED, unauthorized))?;
+    if !headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/x-protobuf"))
+    {
+        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, "the Content-Type must be application/x-protobuf"));
+    }
+    let configs = server.handler().configs.clone();
+    Ok(Box::new(move |body| {
+        let (telemetry, now) = (&configs.telemetry, clock::now());
+        // Dropped without an error, which would only cause a retry. The next export has the same counters.
+        if telemetry
+            .read(uid, |window| window.at())
+            .flatten()
+            .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
+        {
+            return Ok(());
+        }
+        let report = Report::decode(&body).ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
+        telemetry.record(uid, report, now);
+        Ok(())
+    }))
+}

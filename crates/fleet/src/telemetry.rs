@@ -1,0 +1,51 @@
+//! The Collectors' own metrics: a short window of delivery counts per agent, in memory, for the telemetry gate and
+//! the pipeline graph. `otlp` reads a report and `window` turns cumulative counters into samples. The OTLP/HTTP
+//! endpoint is `configs::own_metrics`, because an assignment decides who may use it.
+
+pub(crate) mod otlp;
+mod window;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use model::UnixMillis;
+use model::assignment::delivery::{Baseline, Sample};
+use opamp_proto::InstanceUid;
+use server_base::lock;
+
+pub(crate) use window::Window;
+
+/// How long samples are kept.
+const RETENTION: Duration = Duration::from_secs(600);
+
+/// The window of each agent that reported within the retention time.
+#[derive(Debug, Default)]
+pub(crate) struct Telemetry(Mutex<HashMap<InstanceUid, Arc<Mutex<Window>>>>);
+
+impl Telemetry {
+    pub(crate) fn record(&self, uid: InstanceUid, report: otlp::Report, now: UnixMillis) {
+        let window = lock(&self.0).entry(uid).or_default().clone();
+        lock(&window).record(report, now);
+    }
+
+    pub(crate) fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window) -> R) -> Option<R> {
+        let window = lock(&self.0).get(&uid).cloned()?;
+        Some(read(&lock(&window)))
+    }
+
+    pub(crate) fn baseline(&self, uid: InstanceUid, now: UnixMillis) -> Option<Baseline> {
+        self.read(uid, |window| Baseline::of(window.samples(), now))?
+    }
+
+    /// The latest sample of every agent.
+    pub(crate) fn latest(&self) -> Vec<(InstanceUid, Sample)> {
+        let all = lock(&self.0);
+        all.iter().filter_map(|(uid, window)| Some((*uid, *lock(window).samples().last()?))).collect()
+    }
+
+    /// Forgets agents that have stopped reporting.
+    pub(crate) fn prune(&self, now: UnixMillis) {
+        lock(&self.0).retain(|_, window| lock(window).at().is_none_or(|at| now.since(at) < RETENTION));
+    }
+}

@@ -1,0 +1,115 @@
+//! One agent's recent samples, and each component's counts in the latest of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_config::collector::Area;
+use api::telemetry::Throughput;
+use model::UnixMillis;
+use model::assignment::delivery::{MAX_SAMPLES, Sample};
+
+use super::RETENTION;
+use super::otlp::{ACCEPTED, Counts, FAILED, QUEUED, REFUSED, Report, SENT, Series};
+
+/// Bounded by [`MAX_SAMPLES`] and by the series of one report.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Window {
+    last: Report,
+    increase: BTreeMap<Series, Counts>,
+    samples: Vec<Sample>,
+}
+
+impl Window {
+    /// Oldest first.
+    pub(crate) fn samples(&self) -> &[Sample] {
+        &self.samples
+    }
+
+    /// When the last report arrived.
+    pub(crate) fn at(&self) -> Option<UnixMillis> {
+        self.samples.last().map(|sample| sample.to)
+    }
+
+    pub(super) fn record(&mut self, report: Report, now: UnixMillis) {
+        let continues = report.start == self.last.start && !report.is_delta;
+        // A retry, or an export without counters.
+        if report.time == 0 || (continues && report.time <= self.last.time) {
+            return;
+        }
+        // Only the length is taken from the agent's clock, which may be off.
+        let since = if continues { self.last.time } else { report.start };
+        let from = now.before(Duration::from_nanos(report.time.saturating_sub(since)));
+        let mut sample = Sample { from, to: now, ..Sample::default() };
+        self.increase.clear();
+        for (series, counts) in &report.series {
+            let before = self.last.series.get(series).filter(|_| continues);
+            let mut increase = *counts;
+            for field in [ACCEPTED, REFUSED, SENT, FAILED] {
+                increase[field] = counts[field].saturating_sub(before.map_or(0, |before| before[field]));
+            }
+            if series.0 != Area::Processor {
+                sample.accepted = sample.accepted.saturating_add(increase[ACCEPTED]);
+                sample.sent = sample.sent.saturating_add(increase[SENT]);
+                sample.lost = sample.lost.saturating_add(increase[REFUSED]).saturating_add(increase[FAILED]);
+                sample.stalled |= counts[QUEUED] > 0 && increase[SENT] == 0;
+            }
+            self.increase.insert(series.clone(), increase);
+        }
+        self.last = report;
+        self.samples.retain(|old| now.since(old.to) < RETENTION);
+        if self.samples.len() == MAX_SAMPLES {
+            self.samples.remove(0);
+        }
+        self.samples.push(sample);
+    }
+
+    /// A component's rates in the latest sample.
+    pub(crate) fn throughput(&self, area: Area, id: &str, signal: &str) -> Option<Throughput> {
+        let sample = self.samples.last()?;
+        let (_, counts) =
+            self.increase.iter().find(|(key, _)| (key.0, &*key.1, key.2) == (area, id, signal))?;
+        let rate = |field: usize| counts[field] as f64 / sample.to.since(sample.from).as_secs_f64().max(0.1);
+        Some(Throughput {
+            accepted: rate(ACCEPTED),
+            refused: rate(REFUSED),
+            sent: rate(SENT),
+            failed: rate(FAILED),
+            queued: counts[QUEUED],
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn report(start: u64, time: u64, sent: u64, queued: u64) -> Report {
+        let series = [((Area::Exporter, "otlp".into(), "logs"), [0, 0, sent, 0, queued])].into();
+        Report { start: start * SECOND, time: time * SECOND, is_delta: false, series }
+    }
+
+    #[test]
+    fn counters_become_increases_across_restarts_and_retries() {
+        let mut window = Window::default();
+        let reports = [(5, 15, 100, 0), (5, 25, 250, 1), (5, 25, 250, 1), (5, 35, 250, 2), (40, 44, 400, 0)];
+        for (start, time, sent, queued) in reports {
+            window.record(report(start, time, sent, queued), UnixMillis(1_000_000 + time as i64 * 1000));
+        }
+        let seen = |one: &Sample| (one.to.since(one.from).as_secs(), one.sent, one.stalled);
+        let samples: Vec<_> = window.samples().iter().map(seen).collect();
+        assert_eq!(samples, [(10, 100, false), (10, 150, false), (10, 0, true), (4, 400, false)]);
+        assert_eq!(window.throughput(Area::Exporter, "otlp", "logs").unwrap().sent, 100.0);
+        assert_eq!(window.throughput(Area::Exporter, "otlp", "traces"), None);
+    }
+
+    #[test]
+    fn the_window_is_bounded_by_count_and_age() {
+        let mut window = Window::default();
+        (1..500).for_each(|time| window.record(report(0, time, time, 0), UnixMillis(time as i64 * 1000)));
+        assert_eq!(window.samples().len(), MAX_SAMPLES);
+        window.record(report(0, 2000, 2000, 0), UnixMillis(2_000_000));
+        assert_eq!(window.samples().len(), 1);
+    }
+}

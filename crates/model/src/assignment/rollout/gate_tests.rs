@@ -1,0 +1,311 @@
+//! Stages, gates and budgets: whole rollouts over a simulated fleet, on a virtual clock that ticks once a second.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::{ProptestConfig, prop, prop_assert, prop_assert_eq, proptest};
+
+use super::super::delivery::{Baseline, Others, Sample};
+use super::super::strategy::{Approval, Budget};
+use super::super::tests::assignment;
+use super::super::{ApprovalState, Assignment, Grant, RevisionId, Standing, Strategy};
+use super::tests::uid;
+use super::*;
+
+/// What the revision does to an agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Harm {
+    Fails,
+    Unhealthy,
+    /// Unhealthy for one second.
+    Flaps,
+    RestartsEvery(i64),
+    Disconnects,
+    StopsDelivering,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Agent {
+    was_healthy: bool,
+    /// And how many seconds after its release.
+    harm: Option<(Harm, i64)>,
+}
+
+const SOUND: Agent = Agent { was_healthy: true, harm: None };
+
+const fn harmed(harm: Harm, after: i64) -> Agent {
+    Agent { was_healthy: true, harm: Some((harm, after)) }
+}
+
+/// The rollout task and what it stores.
+struct World {
+    agents: Vec<Agent>,
+    assignment: Assignment,
+    grants: BTreeMap<u64, Grant>,
+    rollout: Rollout,
+    second: i64,
+    /// The second and size of each stage.
+    stages: Vec<(i64, u64)>,
+}
+
+/// The last minute of an agent that reports every second.
+fn samples(second: i64, stopped_at: Option<i64>) -> Vec<Sample> {
+    let sample = |end: i64| Sample {
+        from: UnixMillis(end * 1000 - 1000),
+        to: UnixMillis(end * 1000),
+        accepted: 10,
+        sent: if stopped_at.is_some_and(|at| end > at) { 0 } else { 10 },
+        ..Sample::default()
+    };
+    (second - 63..=second).map(sample).collect()
+}
+
+impl World {
+    fn new(agents: Vec<Agent>, percent: u8, strategy: Strategy) -> Self {
+        let batch_size = batch_size(agents.len() as u64, percent);
+        let assignment =
+            Assignment { batch_size, rollout_percent: percent, rollout_strategy: strategy, ..assignment(1) };
+        let rollout = Rollout::new(batch_size, Some(ANSWER_WITHIN));
+        Self { agents, assignment, grants: BTreeMap::new(), rollout, second: 0, stages: Vec::new() }
+    }
+
+    fn now(&self) -> UnixMillis {
+        UnixMillis(self.second * 1000)
+    }
+
+    /// A server crash: only the assignment and the grants are left.
+    fn restart(&mut self) {
+        self.rollout = Rollout::new(self.assignment.batch_size, Some(ANSWER_WITHIN));
+        self.grants.iter().for_each(|(number, grant)| self.rollout.release(uid(*number), grant));
+    }
+
+    fn report(&mut self, number: u64, granted: i64) {
+        let (agent, now, uid) = (self.agents[number as usize], self.now(), uid(number));
+        let harm = agent
+            .harm
+            .map(|(harm, after)| (harm, self.second - granted - after))
+            .filter(|(_, age)| *age >= 0);
+        let is = |wanted| harm.is_some_and(|(harm, _)| harm == wanted);
+        let healthy = agent.was_healthy && !is(Harm::Unhealthy) && harm != Some((Harm::Flaps, 0));
+        self.rollout.hear(
+            uid,
+            if is(Harm::Fails) { Standing::Failed } else { Standing::Applied },
+            Some(healthy),
+        );
+        self.rollout.look(uid, !is(Harm::Disconnects), None, now);
+        let restarts = if let Some((Harm::RestartsEvery(period), age)) = harm { 1 + age / period } else { 0 };
+        self.rollout.observe(uid, Incarnation { started: 1 + restarts as u64, session: 1 }, now);
+        if !is(Harm::Disconnects) {
+            let stopped_at = harm.filter(|_| is(Harm::StopsDelivering)).map(|(_, age)| self.second - age);
+            self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &Others::default(), now);
+        }
+    }
+
+    fn tick(&mut self) -> Step {
+        self.second += 1;
+        let (now, released) = (self.now(), self.grants.len() as u64);
+        self.rollout.configure(&self.assignment);
+        (0..released).for_each(|number| self.report(number, self.grants[&number].at.0 / 1000));
+        let failed = self.rollout.evaluate(now);
+        let step = self.rollout.step(now, self.agents.len() as u64 - released);
+        for (number, grant) in &mut self.grants {
+            if let Some((uid, kind)) = failed.iter().find(|(failed, _)| *failed == uid(*number)) {
+                grant.failure = Some(*kind);
+                self.rollout.record(*uid, *kind);
+            }
+        }
+        match step {
+            Step::AskApproval => self.assignment.approval = ApprovalState::Pending,
+            Step::Release(size) => {
+                self.assignment.batches += 1;
+                self.assignment.approval = ApprovalState::NotAsked;
+                self.stages.push((self.second, size));
+                for number in released..released + size {
+                    let grant = Grant::new(
+                        RevisionId(2),
+                        self.assignment.batches,
+                        self.agents[number as usize].was_healthy,
+                        now,
+                    );
+                    let grant = Grant { baseline: Baseline::of(&samples(self.second, None), now), ..grant };
+                    self.rollout.release(uid(number), &grant);
+                    self.grants.insert(number, grant);
+                }
+            }
+            _ => {}
+        }
+        step
+    }
+
+    /// Runs until the rollout ends or needs an operator, for at most `seconds`.
+    fn run(&mut self, seconds: i64) -> Option<Step> {
+        (0..seconds).map(|_| self.tick()).find(|step| !matches!(step, Step::Wait(_) | Step::Release(_)))
+    }
+
+    fn stopped(&mut self) -> FaultKind {
+        match self.run(3600) {
+            Some(Step::Stop(fault)) => fault.kind,
+            other => panic!("{other:?} after {:?}", self.stages),
+        }
+    }
+}
+
+fn budget(budget: Budget) -> Strategy {
+    Strategy { failure_budget: Some(budget), ..Strategy::default() }
+}
+
+#[test]
+fn the_first_stage_soaks_a_minute_and_later_ones_a_quarter() {
+    let mut world =
+        World::new(vec![SOUND; 20], 10, Strategy { stages: Some(vec![5, 25]), ..Strategy::default() });
+    assert_eq!(world.run(3600), Some(Step::Finish));
+    assert_eq!((&world.stages[..], world.second), (&[(1, 1), (62, 4), (78, 15)][..], 94));
+}
+
+#[test]
+fn each_late_failure_stops_the_first_stage() {
+    for (harm, after, kind) in [
+        (Harm::Fails, 55, FaultKind::Failed),
+        (Harm::Unhealthy, 5, FaultKind::HealthLost),
+        (Harm::Flaps, 59, FaultKind::HealthLost),
+        (Harm::RestartsEvery(50), 50, FaultKind::RestartLoop),
+        (Harm::Disconnects, 59, FaultKind::Disconnected),
+        (Harm::StopsDelivering, 0, FaultKind::Telemetry),
+        (Harm::StopsDelivering, 55, FaultKind::Telemetry),
+    ] {
+        let mut world = World::new(vec![harmed(harm, after); 50], 10, Strategy::default());
+        assert_eq!((world.stopped(), world.grants.len()), (kind, 5), "{harm:?}");
+    }
+}
+
+#[test]
+fn earlier_stages_stay_watched_and_the_last_one_soaks_too() {
+    let mut world = World::new(vec![harmed(Harm::Unhealthy, 70); 4], 50, Strategy::default());
+    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::HealthLost, 4));
+}
+
+#[test]
+fn one_restart_repeats_the_soak_and_is_no_failure() {
+    let mut world = World::new(vec![harmed(Harm::RestartsEvery(9999), 30), SOUND], 50, Strategy::default());
+    assert_eq!((world.run(3600), world.stages[1].0), (Some(Step::Finish), 91));
+}
+
+#[test]
+fn agents_that_were_unhealthy_do_not_count_and_do_not_shorten_the_next_soak() {
+    for harm in [Harm::Unhealthy, Harm::RestartsEvery(2), Harm::Disconnects, Harm::StopsDelivering] {
+        let ill = Agent { was_healthy: false, ..harmed(harm, 3) };
+        let mut world = World::new(vec![ill, SOUND, SOUND], 33, Strategy::default());
+        assert_eq!(world.run(3600), Some(Step::Finish), "{harm:?}");
+        assert_eq!(world.stages, [(1, 1), (62, 1), (123, 1)], "{harm:?}");
+    }
+}
+
+#[test]
+fn the_budget_counts_agents_that_recovered_and_survives_a_restart() {
+    let mut agents = vec![SOUND; 20];
+    agents[0] = harmed(Harm::Flaps, 5);
+    assert_eq!(World::new(agents.clone(), 50, budget(Budget::Percent(10))).run(3600), Some(Step::Finish));
+    assert_eq!(World::new(agents.clone(), 25, budget(Budget::Percent(10))).stopped(), FaultKind::HealthLost);
+    agents[15] = harmed(Harm::Fails, 1);
+    let mut world = World::new(agents, 50, budget(Budget::Agents(1)));
+    assert_eq!(world.run(30), None);
+    world.restart();
+    assert_eq!(world.stopped(), FaultKind::Failed, "the failure that exceeded the budget is named");
+}
+
+#[test]
+fn no_budget_covers_a_first_stage_that_failed_as_a_whole() {
+    let mut world = World::new(vec![harmed(Harm::Fails, 1); 20], 10, budget(Budget::Agents(50)));
+    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::Failed, 2));
+}
+
+#[test]
+fn a_restart_repeats_the_soak_because_nobody_was_watching() {
+    let mut world = World::new(vec![SOUND; 2], 50, Strategy::default());
+    assert_eq!(world.run(50), None);
+    world.restart();
+    assert_eq!((world.run(3600), world.stages[1].0), (Some(Step::Finish), 111));
+}
+
+#[test]
+fn approval_is_asked_after_the_soak_and_the_gates_keep_watching() {
+    let strategy = |approval| Strategy { approval: Some(approval), ..Strategy::default() };
+    for (approval, expected) in [(Approval::First, 1), (Approval::Every, 2)] {
+        let (mut world, mut asked) = (World::new(vec![SOUND; 3], 33, strategy(approval)), 0);
+        while world.run(3600) == Some(Step::AskApproval) {
+            asked += 1;
+            assert!(world.second > 60);
+            world.restart();
+            assert_eq!((world.run(500), world.grants.len()), (None, asked));
+            world.assignment.approval = ApprovalState::Given;
+            assert_eq!(world.tick(), Step::Release(1));
+        }
+        assert_eq!(asked, expected);
+    }
+    let mut world = World::new(vec![harmed(Harm::Unhealthy, 900); 3], 33, strategy(Approval::First));
+    assert_eq!(world.run(3600), Some(Step::AskApproval));
+    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::HealthLost, 1));
+}
+
+#[test]
+fn the_telemetry_gate_can_be_switched_off() {
+    let off = Strategy { telemetry_gate: Some(false), ..Strategy::default() };
+    assert_eq!(World::new(vec![harmed(Harm::StopsDelivering, 0); 2], 50, off).run(3600), Some(Step::Finish));
+}
+
+#[test]
+fn a_few_late_joiners_do_not_keep_a_rollout_from_finishing() {
+    let mut world = World::new(vec![SOUND; 20], 50, Strategy::default());
+    assert_eq!(world.run(3600), Some(Step::Finish));
+    world.rollout.drain();
+    assert_eq!(world.rollout.step(world.now(), 2), Step::Finish);
+    assert_eq!(world.rollout.step(world.now(), 3), Step::Release(3));
+}
+
+fn any_harm() -> impl proptest::strategy::Strategy<Value = Harm> {
+    let harms =
+        [Harm::Fails, Harm::Unhealthy, Harm::RestartsEvery(7), Harm::Disconnects, Harm::StopsDelivering];
+    prop::sample::select(harms.to_vec())
+}
+
+fn any_stages() -> impl proptest::strategy::Strategy<Value = Vec<u8>> {
+    proptest::strategy::Strategy::prop_map(prop::collection::btree_set(1..100u8, 0..4), Vec::from_iter)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: prop::test_runner::RngSeed::Fixed(17), ..Default::default() })]
+
+    #[test]
+    fn a_failure_within_the_soak_never_leaves_the_first_stage(
+        (harm, after, count) in (any_harm(), 1..18i64, 2..30usize),
+        (percent, stages, allowed) in (1..50u8, any_stages(), 0..40u32),
+        crashes in prop::collection::vec(1..25i64, 0..4),
+    ) {
+        let strategy = Strategy { soak_seconds: Some(20), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
+        let mut world = World::new(vec![harmed(harm, after); count], percent, strategy);
+        let early = crashes.into_iter().find_map(|seconds| {
+            let end = world.run(seconds);
+            world.restart();
+            end
+        });
+        prop_assert!(matches!(early.or_else(|| world.run(600)), Some(Step::Stop(_))));
+        prop_assert_eq!(world.stages.len(), 1);
+    }
+
+    #[test]
+    fn a_rollout_finishes_in_the_previewed_stages_exactly_if_the_budget_holds(
+        harms in prop::collection::vec(prop::option::weighted(0.15, (any_harm(), 1..4i64)), 1..16),
+        (percent, stages, allowed) in (10..=100u8, any_stages(), 0..4u32),
+    ) {
+        let strategy = Strategy { soak_seconds: Some(10), later_soak_seconds: Some(10), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
+        let agents = [None].iter().chain(&harms).map(|harm| Agent { harm: *harm, ..SOUND }).collect::<Vec<_>>();
+        let previewed = strategy.stage_sizes(percent, agents.len() as u64, 0);
+        let mut world = World::new(agents, percent, strategy);
+        let end = world.run(3600);
+        if harms.iter().flatten().count() <= allowed as usize {
+            prop_assert_eq!(end, Some(Step::Finish));
+            prop_assert_eq!(world.stages.iter().map(|(_, size)| *size).collect::<Vec<_>>(), previewed);
+        } else {
+            prop_assert!(matches!(end, Some(Step::Stop(_))), "{:?}", end);
+        }
+    }
+}

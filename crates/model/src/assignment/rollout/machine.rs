@@ -1,0 +1,294 @@
+//! The state machine of one rollout.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use opamp_proto::InstanceUid;
+
+use super::released::{Gates, Incarnation, Released};
+use super::{ANSWER_WITHIN, Fault, FaultKind, Phase, Status, Step};
+use crate::assignment::delivery::{Others, Sample, Update, Verdict};
+use crate::assignment::standing::Standing;
+use crate::assignment::strategy::DEFAULT_SOAK;
+use crate::assignment::{ApprovalState, Assignment, Grant, Slot, Strategy};
+use crate::time::UnixMillis;
+
+/// A rollout that is under way.
+#[derive(Debug, Clone, Default)]
+pub struct Rollout {
+    batch_size: u64,
+    /// How long agents that left are waited for; `None`: without end, where the whole batch did.
+    absence: Option<Duration>,
+    strategy: Strategy,
+    /// The soak times of the first stage and of later ones.
+    soaks: (Duration, Duration),
+    /// The last stage that was released.
+    stage: u32,
+    approval: ApprovalState,
+    /// Whether a stage has taken every candidate.
+    drained: bool,
+    pub(super) released: HashMap<InstanceUid, Released>,
+}
+
+impl Rollout {
+    /// A rollout in batches of this size, without soak, that has released nobody. `absence` is how long agents that
+    /// left before they answered are waited for; `None`: a batch of which nobody else is left is waited for without end.
+    pub fn new(batch_size: u64, absence: Option<Duration>) -> Self {
+        Self { batch_size: batch_size.max(1), absence, ..Self::default() }
+    }
+
+    /// Takes over the assignment's strategy and stage, which can change at any time.
+    pub fn configure(&mut self, assignment: &Assignment) {
+        self.strategy.clone_from(&assignment.rollout_strategy);
+        if assignment.slot == Slot::Telemetry {
+            // Such a rollout may move the metrics elsewhere.
+            self.strategy.telemetry_gate = Some(false);
+        }
+        self.soaks = self.strategy.soaks(assignment.rollout_percent);
+        (self.batch_size, self.stage) = (assignment.batch_size, assignment.batches);
+        self.approval = assignment.approval;
+    }
+
+    pub(super) fn gates(&self) -> Gates {
+        Gates {
+            soaks: self.stage > 0 && !self.soaks.0.max(self.soaks.1).is_zero(),
+            telemetry: self.strategy.telemetry_gate != Some(false),
+            is_patient: self.absence.is_none(),
+        }
+    }
+
+    /// An agent was released, now or before a restart. It is heard of later.
+    pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
+        self.released.insert(uid, Released::new(grant, self.absence.unwrap_or(ANSWER_WITHIN)));
+    }
+
+    /// The last stage took every candidate.
+    pub const fn drain(&mut self) {
+        self.drained = true;
+    }
+
+    /// How a released agent fares. About others there is nothing to know.
+    pub fn hear(&mut self, uid: InstanceUid, standing: Standing, healthy: Option<bool>) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            (released.standing, released.healthy) = (standing, healthy);
+        }
+    }
+
+    /// Whether a released agent is there, and the gap that it keeps between its messages, if it polls. An agent that
+    /// comes back has all its time again; one that polls seldom has three of its gaps.
+    pub fn look(&mut self, uid: InstanceUid, is_there: bool, gap: Option<Duration>, now: UnixMillis) {
+        let Some(released) = self.released.get_mut(&uid) else { return };
+        released.seen |= is_there;
+        match (is_there, released.gone) {
+            (true, Some(_)) => (released.since, released.gone) = (now, None),
+            (false, None) => released.gone = Some(now),
+            _ => {}
+        }
+        if let Some(gap) = gap {
+            released.patience = ANSWER_WITHIN.max(gap * 3);
+            released.absence = self.absence.unwrap_or(ANSWER_WITHIN).max(gap * 3);
+        }
+    }
+
+    /// Which run of a connected agent this is.
+    pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: UnixMillis) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.observe(incarnation, self.soaks.0, now);
+        }
+    }
+
+    /// Whether the telemetry gate applies to an agent.
+    pub fn is_measured(&self, uid: InstanceUid) -> bool {
+        self.released.get(&uid).is_some_and(|one| one.is_measured(self.gates()))
+    }
+
+    /// A connected agent's samples, oldest first; `None` if it is no longer asked to send its metrics.
+    pub fn measure(
+        &mut self,
+        uid: InstanceUid,
+        samples: Option<&[Sample]>,
+        others: &Others,
+        now: UnixMillis,
+    ) {
+        let confirm = self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK);
+        let Some(one) = self.released.get_mut(&uid).filter(|one| one.failure.is_none()) else { return };
+        let (Some(baseline), Some(applied)) = (one.baseline, one.applied_at) else { return };
+        let update = Update { released: one.granted, applied: applied.max(one.since), confirm };
+        let verdict =
+            samples.map_or(Verdict::Delivering, |samples| baseline.judge(samples, update, others, now));
+        if (one.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
+            one.doubted_since = Some(now);
+        }
+        one.verdict = verdict;
+    }
+
+    /// The telemetry gate's verdict on an agent.
+    pub fn verdict(&self, uid: InstanceUid) -> Option<Verdict> {
+        self.released.get(&uid).map(|one| one.verdict)
+    }
+
+    /// An agent reported progress with a download, so its time to answer starts again.
+    pub fn progressed(&mut self, uid: InstanceUid, now: UnixMillis) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.since = now;
+        }
+    }
+
+    /// How long an agent has for its answer.
+    pub fn patience(&self, uid: InstanceUid) -> Duration {
+        self.released.get(&uid).map_or(ANSWER_WITHIN, |released| released.patience)
+    }
+
+    /// An agent that was released is gone for good, or another assignment has it now.
+    pub fn forget(&mut self, uid: InstanceUid) {
+        self.released.remove(&uid);
+    }
+
+    /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
+    pub fn evaluate(&mut self, now: UnixMillis) -> Vec<(InstanceUid, FaultKind)> {
+        let (gates, mut new) = (self.gates(), Vec::new());
+        for (uid, one) in &mut self.released {
+            if one.standing == Standing::Applied && one.applied_at.is_none() {
+                (one.applied_at, one.stable_since) = (Some(now), Some(now));
+            }
+            new.extend(one.fault(gates, now).filter(|_| one.failure.is_none()).map(|kind| (*uid, kind)));
+        }
+        new
+    }
+
+    /// A failure was stored. It counts against the budget even if the agent recovers.
+    pub fn record(&mut self, uid: InstanceUid, kind: FaultKind) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.failure = Some(kind);
+        }
+    }
+
+    /// An operator goes on in spite of what was seen; the agents that are forgiven.
+    pub fn forgive(&mut self, now: UnixMillis) -> Vec<InstanceUid> {
+        let gates = self.gates();
+        let forgiven = self.matching(|one| one.fault(gates, now).is_some());
+        forgiven.iter().for_each(|uid| self.pardon(*uid));
+        forgiven
+    }
+
+    /// An operator goes on in spite of what this agent does.
+    pub fn pardon(&mut self, uid: InstanceUid) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.forgiven = true;
+        }
+    }
+
+    fn matching(&self, test: impl Fn(&Released) -> bool) -> Vec<InstanceUid> {
+        self.released.iter().filter(|(_, one)| test(one)).map(|(uid, _)| *uid).collect()
+    }
+
+    /// The agents whose connection matters: all of them if the rollout soaks, else those that have not answered.
+    pub fn watched(&self) -> Vec<InstanceUid> {
+        let soaks = self.gates().soaks;
+        self.matching(|one| !one.forgiven && (soaks || !one.is_settled()))
+    }
+
+    /// The agents that left before they answered and were waited for, in an order that does not depend on chance.
+    pub fn left(&self, now: UnixMillis) -> Vec<InstanceUid> {
+        let mut left = self.matching(|one| one.has_left(self.gates(), now));
+        left.sort_unstable();
+        left
+    }
+
+    /// Whether an agent was released.
+    pub fn has(&self, uid: InstanceUid) -> bool {
+        self.released.contains_key(&uid)
+    }
+
+    /// The counts, and what the current stage waits for.
+    pub fn status(&self, now: UnixMillis) -> Status {
+        let (gates, released) = (self.gates(), self.released.len() as u64);
+        let allowed = self.strategy.budget().allows(released);
+        let mut status = Status { released, allowed, phase: self.phase(now), ..Status::default() };
+        for one in self.released.values() {
+            let is_failed = one.fault(gates, now).is_some();
+            status.failed += u64::from(is_failed);
+            status.healthy += u64::from(!is_failed && !one.forgiven && one.is_settled());
+            status.measured += u64::from(one.is_measured(gates));
+        }
+        status
+    }
+
+    /// What to do now. `candidates`: how many agents could be released and are not.
+    ///
+    /// Who left before it answered is waited for for a while, and then left out: it is offered the revision when it is
+    /// back. But where nobody of the last batch has applied the revision, the rollout stops: it may be what ended them.
+    pub fn step(&self, now: UnixMillis, candidates: u64) -> Step {
+        let (gates, status) = (self.gates(), self.status(now));
+        let stop = |(uid, kind)| Step::Stop(Fault { kind, agent: Some(uid), text: String::new() });
+        // No budget covers a revision that has worked nowhere.
+        if status.failed > status.allowed || (status.failed > 0 && status.failed == status.released) {
+            let faults =
+                self.released.iter().filter_map(|(uid, one)| Some((one, *uid, one.fault(gates, now)?)));
+            // The one that exceeded the budget is named, and which of several does not depend on chance.
+            if let Some((_, uid, kind)) = faults.min_by_key(|(one, uid, _)| (one.failure.is_some(), *uid)) {
+                return stop((uid, kind));
+            }
+        }
+        if let Some(Phase::Applying(due)) = status.phase {
+            return Step::Wait(Some(due));
+        }
+        match self.left(now).first().filter(|_| !self.last_batch_has_it()) {
+            Some(_) if self.absence.is_none() => return Step::Wait(None),
+            Some(uid) => return stop((*uid, FaultKind::Left)),
+            None => {}
+        }
+        // In a fleet that agents keep joining, there are new candidates after every soak.
+        let only_stragglers = gates.soaks && self.drained && candidates * 10 <= status.released;
+        match status.phase {
+            Some(Phase::Soaking(until)) => Step::Wait(Some(until)),
+            Some(_) => Step::Wait(None),
+            None if candidates == 0 || only_stragglers => Step::Finish,
+            None if self.approval == ApprovalState::NotAsked && self.strategy.needs_approval(self.stage) => {
+                Step::AskApproval
+            }
+            None => Step::Release(self.strategy.next_stage(self.batch_size, status.released, candidates)),
+        }
+    }
+
+    /// What the current stage waits for; `None` once it has passed.
+    fn phase(&self, now: UnixMillis) -> Option<Phase> {
+        let gates = self.gates();
+        let open = || self.released.values().filter(|one| !one.forgiven && one.fault(gates, now).is_none());
+        let awaited = open().filter(|one| !one.is_settled() && !one.has_left(gates, now));
+        if let Some(due) = awaited.map(Released::due).min() {
+            return Some(Phase::Applying(due));
+        }
+        match self.approval {
+            ApprovalState::Pending if self.strategy.needs_approval(self.stage) => {
+                return Some(Phase::AwaitingApproval);
+            }
+            ApprovalState::NotAsked if gates.soaks => {}
+            _ => return None,
+        }
+        // Until a stage had an agent that the gates apply to, the revision is untested.
+        let is_tested = open().any(|one| one.batch < self.stage && one.was_healthy && one.is_settled());
+        let soak = if is_tested { self.soaks.1 } else { self.soaks.0 };
+        let stage = open().filter(|one| one.batch == self.stage && one.is_settled());
+        let until = stage.map(|one| one.stable_since.unwrap_or(now).after(soak)).max()?;
+        if now < until {
+            return Some(Phase::Soaking(until));
+        }
+        // Only doubts from within the soak hold the stage: in a large fleet there is always a newer one.
+        let is_doubtful = |one: &Released| match one.gone {
+            Some(gone) => gone <= until,
+            None => {
+                one.is_measured(gates)
+                    && one.verdict == Verdict::Pending
+                    && one.doubted_since.is_none_or(|since| since <= until)
+            }
+        };
+        open().any(|one| one.was_healthy && one.is_settled() && is_doubtful(one)).then_some(Phase::Verifying)
+    }
+
+    /// Whether somebody of the last batch has applied the revision, or is not waited for.
+    fn last_batch_has_it(&self) -> bool {
+        let last = self.released.values().map(|released| released.batch).max();
+        self.released.values().any(|released| Some(released.batch) == last && released.is_settled())
+    }
+}
