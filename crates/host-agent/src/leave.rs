@@ -95,10 +95,11 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<Left, L
             remove_folder(&folder)?;
         }
     }
-    // The permission was for this control plane, not for the next one.
-    let path = options.host_access_file();
-    if path.exists() {
-        std::fs::remove_file(&path).map_err(|source| LeaveError::File { path, source })?;
+    // The permissions were for this control plane, not for the next one.
+    for path in [options.host_access_file(), options.upgrade_keys_file(), options.upgrade_record()] {
+        if path.exists() {
+            std::fs::remove_file(&path).map_err(|source| LeaveError::File { path, source })?;
+        }
     }
     let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
     cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;

@@ -23,13 +23,17 @@ mod logs;
 mod machine;
 mod net;
 pub mod options;
+mod registry;
 mod report;
 pub mod run;
 mod socket;
 pub mod status;
+mod streams;
+mod tasks;
 mod telemetry;
 pub mod trust;
 pub mod units;
+pub mod upgrade;
 mod worker;
 
 pub use boot::{Booted, boot, serve_net};

@@ -5,8 +5,11 @@ mod hello;
 
 use std::sync::Arc;
 
+use host_drivers::docker::Engine;
 use host_proto::agent::{self, Away, Event, Input, Output, WhichToken};
+use host_proto::id::ReplicaId;
 use host_proto::message::{HelloAck, HostLogLevel, HostLogSource, Intervals, ToAgent};
+use host_proto::stream::{Mux, Reset, Side, Stream};
 use host_proto::{Frame, Secret};
 use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -21,6 +24,8 @@ use crate::identity::{Identity, Joined};
 use crate::options::Options;
 use crate::socket::{self, Happened, Order, Way};
 use crate::status::StatusFile;
+use crate::streams::{self, Target};
+use crate::upgrade::Upgrader;
 pub(crate) use hello::Machine;
 
 /// A clock that is further off than this is worth a line (R9).
@@ -43,21 +48,26 @@ pub(crate) struct Parts {
     pub(crate) status: StatusFile,
     pub(crate) worker: mpsc::Sender<ToWorker>,
     pub(crate) requests: mpsc::Sender<Frame<ToAgent>>,
+    pub(crate) tasks: mpsc::UnboundedSender<ToAgent>,
     pub(crate) online: watch::Sender<Option<Intervals>>,
     pub(crate) ingress: watch::Sender<Option<host_proto::desired::Ingress>>,
     pub(crate) seen: watch::Receiver<Snapshot>,
     pub(crate) handle: LinkHandle,
+    pub(crate) engine: watch::Receiver<Option<Arc<Engine>>>,
+    pub(crate) upgrader: Upgrader,
 }
 
 struct Connection {
     number: u64,
     orders: mpsc::UnboundedSender<Order>,
     task: JoinHandle<()>,
+    streams: Mux,
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         self.task.abort();
+        self.streams.close();
     }
 }
 
@@ -157,7 +167,21 @@ impl Link {
                 // A worker that does not take it does not answer: that is what the probe is for.
                 let _ = self.parts.worker.try_send(ToWorker::Probe(ping));
             }
-            Output::Request(frame) => self.request(*frame),
+            Output::Request(frame) => match frame.body {
+                ToAgent::ExecOpen(open) => {
+                    let (id, target) = (open.stream_id, self.target(&open.replica_id));
+                    self.serve_stream(id, |stream| streams::exec(stream, target, *open));
+                }
+                ToAgent::TcpOpen(open) => {
+                    let (id, target) = (open.stream_id, self.target(&open.replica_id));
+                    self.serve_stream(id, |stream| streams::tunnel(stream, target, open));
+                }
+                ToAgent::Upgrade(upgrade) => {
+                    let status = self.parts.upgrader.handle(upgrade);
+                    self.parts.handle.answer(frame.id, host_proto::ToServer::UpgradeStatus(status));
+                }
+                _ => self.request(*frame),
+            },
             Output::Event(event) => self.event(event).await,
             Output::Stopped => self.stopped = true,
         }
@@ -179,8 +203,9 @@ impl Link {
         };
         let (orders, taken) = mpsc::unbounded_channel();
         let happened = self.happened.0.clone();
-        let task = tokio::spawn(socket::run(way, self.connections, taken, happened));
-        self.connection = Some(Connection { number: self.connections, orders, task });
+        let streams = Mux::new(Side::Agent);
+        let task = tokio::spawn(socket::run(way, self.connections, streams.clone(), taken, happened));
+        self.connection = Some(Connection { number: self.connections, orders, task, streams });
     }
 
     /// Beside this task: an engine that hangs must not keep it from its pings.
@@ -269,10 +294,39 @@ impl Link {
         kept
     }
 
+    fn target(&self, replica: &ReplicaId) -> Result<Target, Reset> {
+        let (engine, desired) =
+            (self.parts.engine.borrow().clone(), self.parts.told.as_ref().map(|it| &*it.state));
+        Target::find(
+            replica,
+            engine,
+            desired,
+            self.parts.seen.borrow().replicas.as_deref().unwrap_or_default(),
+        )
+    }
+
+    fn serve_stream<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        id: u32,
+        serve: impl FnOnce(Stream) -> F,
+    ) {
+        if let Some(stream) = self.connection.as_ref().and_then(|connection| connection.streams.accept(id)) {
+            tokio::spawn(serve(stream));
+        }
+    }
+
     fn request(&self, frame: Frame<ToAgent>) {
         if let ToAgent::Maintenance(order) = &frame.body {
             let status = order.status(self.parts.seen.borrow().replicas.as_deref());
             return self.parts.handle.answer(frame.id, host_proto::ToServer::MaintenanceStatus(status));
+        }
+        if let ToAgent::Build(_)
+        | ToAgent::BuildCancel(_)
+        | ToAgent::Job(_)
+        | ToAgent::JobCancel(_)
+        | ToAgent::ResultAck(_) = frame.body
+        {
+            return drop(self.parts.tasks.send(frame.body));
         }
         if self.parts.requests.try_send(frame).is_err() {
             tracing::warn!("too many concurrent server requests; dropped one");

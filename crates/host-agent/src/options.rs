@@ -23,6 +23,8 @@ pub struct Options {
     pub nft: Vec<String>,
     /// How netd is started when nobody listens on its socket; `None`: it is somebody else's affair, as systemd's.
     pub netd_command: Option<Vec<String>>,
+    /// The installed binary, which an upgrade replaces; `None` if the agent is part of another program.
+    pub program: Option<PathBuf>,
 }
 
 impl Default for Options {
@@ -37,6 +39,7 @@ impl Default for Options {
             allow_host_paths: Vec::new(),
             nft: vec!["nft".to_owned()],
             netd_command: None,
+            program: None,
         }
     }
 }
@@ -88,6 +91,16 @@ impl Options {
     /// The file whose existence permits host access.
     pub fn host_access_file(&self) -> PathBuf {
         self.identity.with_extension("host-access")
+    }
+
+    /// The public keys that may sign an upgrade.
+    pub fn upgrade_keys_file(&self) -> PathBuf {
+        self.identity.with_extension("upgrade-keys")
+    }
+
+    /// The last upgrade and its result.
+    pub fn upgrade_record(&self) -> PathBuf {
+        self.data_dir.join("upgrade.json")
     }
 
     /// The encrypted copy of the last desired state (STATE-3).

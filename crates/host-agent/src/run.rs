@@ -28,8 +28,10 @@ use crate::logs::{self, Logs};
 use crate::net::Net;
 use crate::options::{Options, private_folder};
 use crate::status::StatusFile;
+use crate::tasks;
 use crate::telemetry::Telemetry;
 use crate::trust::{self, BadTrust};
+use crate::upgrade::{self, Startup, Upgrader};
 use crate::worker::{self, Engines, Worker};
 
 /// A goodbye takes no longer.
@@ -72,6 +74,9 @@ pub enum RunError {
 /// # Errors
 /// See [`RunError`]: all before it begins.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    let mut shutdown = std::pin::pin!(shutdown);
+    // First: an agent on trial changes the identity file.
+    let Startup::Run(last_upgrade) = upgrade::settle(&options, &mut shutdown).await? else { return Ok(()) };
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     let machine_id = options
         .read_machine_id()
@@ -79,7 +84,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
     let range = network_range(&options)?;
     let endpoint = Endpoint::new(&joined.connect_url).map_err(RunError::Setting)?;
     let tls = trust::client_config(&joined.trust_anchors)?;
-    let _lock = prepare(&options)?;
+    let _lock = lock(&options, "agent.lock")?;
     let log = HostLog::default();
     let cache = Cache::new(options.cache(), joined.host_id.clone(), identity.cache_key());
     let cached = recall(&cache, &log);
@@ -91,9 +96,17 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
         started_at: wall(),
     };
     tracing::info!(host = %joined.host_id, "starting the agent for host {}", joined.name);
+    let (program, upgrader) = (options.program.clone(), Upgrader::new(machine.options.clone(), last_upgrade));
     let start = Start { options, identity, joined, machine, range, endpoint, tls, cache, cached, log };
-    start.go(shutdown).await;
-    Ok(())
+    let mut staged = false;
+    let stop = async {
+        tokio::select! {
+            () = shutdown => {}
+            () = upgrader.staged() => staged = true,
+        }
+    };
+    start.go(upgrader.clone(), stop).await;
+    program.filter(|_| staged).map_or(Ok(()), |program| Err(upgrade::restart(&program)))
 }
 
 /// Everything that was read.
@@ -112,7 +125,7 @@ struct Start {
 
 impl Start {
     /// Starts the tasks, and ends them.
-    async fn go(self, shutdown: impl Future<Output = ()>) {
+    async fn go(self, upgrader: Upgrader, shutdown: impl Future<Output = ()>) {
         let clock = Clock::start();
         let options = Arc::new(self.options);
         let status = StatusFile::new(&options);
@@ -135,7 +148,12 @@ impl Start {
             cached: self.cached.as_ref().map(usable),
             seed: seed(),
         });
-        let parts = logs::Parts { engine, seen: seen.clone(), online: online.clone(), link: handle.clone() };
+        let parts = logs::Parts {
+            engine: engine.clone(),
+            seen: seen.clone(),
+            online: online.clone(),
+            link: handle.clone(),
+        };
         let (ingress, desired) = watch::channel(None);
         let netd = host_drivers::netd::Client::new(options.netd_socket());
         let domains = IngressTask { desired, online: online.clone(), netd, link: handle.clone() };
@@ -149,7 +167,7 @@ impl Start {
         };
         let link = Link::new(link::Parts {
             session: Session::new(settings(&self.joined, self.cached.as_ref()), seed()),
-            options,
+            options: options.clone(),
             identity: self.identity,
             joined: self.joined,
             machine: self.machine,
@@ -162,10 +180,13 @@ impl Start {
             status: status.clone(),
             worker: to_worker,
             requests,
+            tasks: tasks::start(tasks::Host::new(&options, &parts)),
             online: connect,
             ingress,
             seen,
             handle: handle.clone(),
+            engine,
+            upgrader,
         });
         let others = [
             tokio::spawn(worker.run(worker_inbox)),
@@ -190,11 +211,11 @@ impl Start {
 }
 
 /// Makes the folders, and holds the lock: two agents would fight over the same containers.
-fn prepare(options: &Options) -> Result<Flock<File>, RunError> {
+pub(crate) fn lock(options: &Options, name: &str) -> Result<Flock<File>, RunError> {
     for folder in [&options.data_dir, &options.run_dir] {
         private_folder(folder).map_err(|source| RunError::File { path: folder.clone(), source })?;
     }
-    let path = options.run_dir.join("agent.lock");
+    let path = options.run_dir.join(name);
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|source| RunError::File { path: path.clone(), source })?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| RunError::Running { path })

@@ -6,6 +6,7 @@ mod pump;
 
 use host_proto::agent::{Failure, Input};
 use host_proto::message::CloseCode;
+use host_proto::stream::Mux;
 use tokio::sync::mpsc;
 
 pub(crate) use open::{Way, problem};
@@ -27,10 +28,11 @@ pub(crate) type Happened = (u64, Input);
 pub(crate) async fn run(
     way: Way,
     number: u64,
+    streams: Mux,
     mut orders: mpsc::UnboundedReceiver<Order>,
     happened: mpsc::Sender<Happened>,
 ) {
-    let failure = match open::open(&way).await {
+    let failure = match open::open(&way, streams).await {
         Ok(pump) => carry(pump, number, &mut orders, &happened).await,
         Err(failure) => failure,
     };

@@ -22,8 +22,11 @@ pub mod moment;
 pub mod report;
 pub mod secret;
 pub mod server;
+pub mod stream;
 mod strikes;
+pub mod task;
 pub mod trim;
+pub mod upgrade;
 pub mod version;
 
 pub use desired::DesiredState;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 /// Longest message in bytes, after inflation (REQ-11).
 pub const MAX_MESSAGE: usize = 16 * 1024 * 1024;
-/// Texts shorter than this many bytes travel uncompressed: deflate would not pay (R23).
-pub const COMPRESS_FROM: usize = 1024;
+/// Shorter messages are sent uncompressed (R23). That includes every stream frame: deflate would limit a tunnel to a
+/// fraction of its throughput, and the WebSocket codec can only decide by size.
+pub const COMPRESS_FROM: usize = crate::stream::HEADER + crate::stream::MAX_DATA + 1;
 /// Each side pings this often (CONNECT-5).
 pub const PING_EVERY: Duration = Duration::from_secs(20);
 /// After this much silence the socket is closed (CONNECT-5).

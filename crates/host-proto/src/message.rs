@@ -27,6 +27,9 @@ pub use state::{HostRemoved, LeftVolume, NetSelftest, ReplicaStatus, SectionResu
 use crate::desired::DesiredState;
 use crate::frame::Body;
 use crate::maintenance::{Maintenance, MaintenanceStatus};
+use crate::stream::{ExecOpen, TcpOpen};
+use crate::task::{Build, Job, TaskLog, TaskRef, TaskResult};
+use crate::upgrade::{Upgrade, UpgradeStatus};
 
 macro_rules! messages {
     ($(#[$doc:meta])* $name:ident { $($(#[$what:meta])* $variant:ident($body:ty) = $kind:literal,)* }) => {
@@ -82,6 +85,14 @@ messages! {
         IngressStatus(IngressStatus) = "ingress_status",
         /// How far a drain is (REQ-7).
         MaintenanceStatus(MaintenanceStatus) = "maintenance_status",
+        /// Output of a build (REQ-1).
+        BuildLog(TaskLog) = "build_log",
+        /// How a build ended.
+        BuildResult(TaskResult) = "build_result",
+        /// Output of a job (REQ-2).
+        JobLog(TaskLog) = "job_log",
+        /// How a job ended.
+        JobResult(TaskResult) = "job_result",
         /// Lines that were asked for (REQ-3).
         LogsResult(LogsResult) = "logs_result",
         /// Lines of a subscription (REQ-3).
@@ -92,6 +103,8 @@ messages! {
         Metrics(Box<Metrics>) = "metrics",
         /// The host's own last lines (REQ-9).
         HostLogsTail(HostLogsTail) = "host_logs_tail",
+        /// The answer to `upgrade` (REQ-5).
+        UpgradeStatus(UpgradeStatus) = "upgrade_status",
     }
 }
 
@@ -114,6 +127,16 @@ messages! {
         DesiredState(Box<DesiredState>) = "desired_state",
         /// A drain order (REQ-7).
         Maintenance(Maintenance) = "maintenance",
+        /// Build an image (REQ-1).
+        Build(Box<Build>) = "build",
+        /// Stop a build.
+        BuildCancel(TaskRef) = "build_cancel",
+        /// Run a job (REQ-2).
+        Job(Box<Job>) = "job",
+        /// Stop a job.
+        JobCancel(TaskRef) = "job_cancel",
+        /// The result of a build or job is stored.
+        ResultAck(TaskRef) = "result_ack",
         /// Give me lines (REQ-3).
         LogsQuery(LogsQuery) = "logs_query",
         /// No more of them.
@@ -124,6 +147,12 @@ messages! {
         LogsAck(LogsAck) = "logs_ack",
         /// Follow them no longer.
         LogsUnsubscribe(LogsUnsubscribe) = "logs_unsubscribe",
+        /// Run a command in a replica (REQ-4).
+        ExecOpen(Box<ExecOpen>) = "exec_open",
+        /// Connect to a port of a replica (REQ-4).
+        TcpOpen(TcpOpen) = "tcp_open",
+        /// Replace the agent's binary (REQ-5).
+        Upgrade(Upgrade) = "upgrade",
         /// The operator removed this host (R7): containers stay.
         HostRemoved(HostRemoved) = "host_removed",
     }

@@ -34,12 +34,15 @@ impl Trim for ToServer {
             Self::MaintenanceStatus(status) => {
                 status.remaining.iter_mut().for_each(|it| shorten(it, crate::maintenance::MAX_REMAINING))
             }
+            Self::BuildLog(log) | Self::JobLog(log) => log.trim(),
+            Self::BuildResult(result) | Self::JobResult(result) => result.trim(),
             Self::LogsResult(result) => result.trim(),
             Self::LogLines(lines) => lines.trim(),
             Self::LogsEnded(ended) => ended.trim(),
             Self::Metrics(metrics) => metrics.trim(),
             Self::HostLogsTail(tail) => tail.trim(),
             // Numbers only.
+            Self::UpgradeStatus(status) => status.trim(),
             Self::Ping(_) | Self::Pong(_) => {}
         }
     }

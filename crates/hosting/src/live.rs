@@ -16,12 +16,13 @@ use host_proto::id::HostId;
 use host_proto::message::{DockerFacts, Facts, LeftVolume, Metrics, ToAgent};
 use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::server::{Admission, Pace};
+use host_proto::stream::{Reset, Stream};
 use host_proto::{Frame, Moment, ToServer};
 use model::UnixMillis;
 use model::hosting::Subnet;
 use scheduler::failover::{Monitor, Timers};
 use scheduler::{Closed, Drained, Presence, Routes, Taken};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
 pub(crate) use self::known::Ways;
@@ -31,6 +32,8 @@ use server_base::lock;
 
 /// So many messages of others wait for a connection at most.
 const ERRANDS: usize = 256;
+/// The most exec sessions and tunnel connections on all hosts together.
+const STREAMS: usize = 512;
 
 /// Who is connected, and what is known of hosts while the server runs.
 #[derive(Debug)]
@@ -42,6 +45,8 @@ pub(crate) struct LiveHosts {
     pub(crate) usage: Mutex<usage::History>,
     /// A connection ended.
     ended: Notify,
+    pub(crate) upgrade_started: Notify,
+    pub(crate) stream_slots: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -97,6 +102,8 @@ impl Heard {
 pub(crate) enum Errand {
     /// Send this; answers with its id go to the sender until it is dropped.
     Ask(Box<Frame<ToAgent>>, Option<mpsc::Sender<ToServer>>),
+    /// Send this `exec_open` or `tcp_open` with the ID of a new stream.
+    OpenStream(Box<ToAgent>, oneshot::Sender<Result<Stream, Reset>>),
     /// Is it still there?
     Probe(oneshot::Sender<bool>),
     /// A newer connection took its place.
@@ -152,6 +159,8 @@ impl Default for LiveHosts {
             hosts: Mutex::default(),
             started: Instant::now(),
             ended: Notify::new(),
+            upgrade_started: Notify::new(),
+            stream_slots: Arc::new(Semaphore::new(STREAMS)),
             timers: Timers::default(),
             monitor: Mutex::default(),
             usage: Mutex::default(),

@@ -174,6 +174,8 @@ pub struct Opening {
     pub facts: Option<Facts>,
     /// Its engine does not answer yet: it does not know what it has.
     pub blind: bool,
+    /// The protocol features that it announces.
+    pub features: Vec<String>,
 }
 
 impl SimHost {
@@ -354,11 +356,11 @@ fn a_line(replica_id: &ReplicaId) -> LogLine {
 }
 
 fn hello(machine: &Machine, opening: Opening) -> Hello {
-    let Opening { session_secret, applied, replicas, blocks, facts, blind } = opening;
+    let Opening { session_secret, applied, replicas, blocks, facts, blind, features } = opening;
     let (epoch, generation) = applied.map_or((None, 0), |(epoch, generation)| (Some(epoch), generation));
     Hello {
         protocol: ProtocolVersion::CURRENT,
-        features: Vec::new(),
+        features,
         agent: AgentBuild { version: "0.0.0-sim".to_owned(), ..AgentBuild::default() },
         identity: Identity {
             machine_id: machine.machine_id.clone(),

@@ -43,7 +43,19 @@ impl Machine {
         let foreign = u32::try_from(snapshot.containers.saturating_sub(ours)).unwrap_or(u32::MAX);
         Hello {
             protocol: ProtocolVersion::CURRENT,
-            features: ["deflate", "logs", "maintenance", "netd", "nft"].map(str::to_owned).to_vec(),
+            features: [
+                "builds",
+                "jobs",
+                "deflate",
+                "logs",
+                "maintenance",
+                "netd",
+                "nft",
+                "streams",
+                "upgrade",
+            ]
+            .map(str::to_owned)
+            .to_vec(),
             agent: AgentBuild {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 arch: std::env::consts::ARCH.to_owned(),

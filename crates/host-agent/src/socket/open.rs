@@ -11,6 +11,7 @@ use host_proto::Secret;
 use host_proto::agent::Failure;
 use host_proto::join::SUBPROTOCOL;
 use host_proto::limits::{COMPRESS_FROM, MAX_MESSAGE};
+use host_proto::stream::Mux;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -39,7 +40,7 @@ pub(crate) struct Way {
     pub(crate) user_agent: String,
 }
 
-pub(super) async fn open(way: &Way) -> Result<Pump, Failure> {
+pub(super) async fn open(way: &Way, streams: Mux) -> Result<Pump, Failure> {
     let mut connection = Connection::open(&way.endpoint, &way.tls).await.map_err(Failure::Broken)?;
     let key = new_key()?;
     let request = request(way, &key)?;
@@ -60,7 +61,7 @@ pub(super) async fn open(way: &Way) -> Result<Pump, Failure> {
     let socket =
         WebSocket::from_stream_with_extensions(stream, Role::Client, extensions.as_deref(), options())
             .map_err(|error| Failure::Protocol(format!("cannot set up the WebSocket: {error}")))?;
-    Ok(Pump::new(socket, connection))
+    Ok(Pump::new(socket, connection, streams))
 }
 
 fn options() -> Options {

@@ -2,10 +2,13 @@
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::SinkExt as _;
 use host_proto::agent::{Failure, Input};
 use host_proto::limits::MAX_MESSAGE;
+use host_proto::stream::Mux;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use outbound::outbox::{self, Outbox};
@@ -15,6 +18,9 @@ use yawc::{Frame, WebSocket, WebSocketError};
 
 use super::Order;
 use crate::dial::Connection;
+
+/// How many stream frames are written at once. A control message waits for no more than these.
+const BATCH: usize = 8;
 
 /// What one turn came to.
 pub(super) enum Step {
@@ -40,13 +46,16 @@ enum Turn {
 pub(super) struct Pump {
     socket: WebSocket<TokioIo<Upgraded>>,
     outbox: Outbox,
+    streams: Mux,
+    /// When a stream frame was last reported as a sign of life.
+    reported: Instant,
     /// Drives the bytes below; the connection lives as long as this.
     _connection: Connection,
 }
 
 impl Pump {
-    pub(super) fn new(socket: WebSocket<TokioIo<Upgraded>>, connection: Connection) -> Self {
-        Self { socket, outbox: Outbox::default(), _connection: connection }
+    pub(super) fn new(socket: WebSocket<TokioIo<Upgraded>>, connection: Connection, streams: Mux) -> Self {
+        Self { socket, outbox: Outbox::default(), streams, reported: Instant::now(), _connection: connection }
     }
 
     pub(super) fn order(&mut self, order: Order) {
@@ -54,6 +63,7 @@ impl Pump {
             Order::Text(text) => self.outbox.push(Frame::text(text), true),
             Order::Ping => self.outbox.push(Frame::ping(Bytes::new()), false),
             Order::Close(code, reason) => {
+                self.streams.close();
                 self.outbox.push(Frame::close(CloseCode::from(code.number()), reason), false);
             }
         }
@@ -81,11 +91,38 @@ impl Pump {
             Ok(true) => return Poll::Ready(Turn::Happened(Input::Sent)),
             Ok(false) => {}
         }
-        match self.socket.poll_next_frame(cx) {
-            Poll::Pending => Poll::Pending,
-            Poll::Ready(Err(error)) => Poll::Ready(Turn::End(read_error(&error))),
-            Poll::Ready(Ok(frame)) => Poll::Ready(take(frame)),
+        if let Err(error) = self.write_streams(cx) {
+            return Poll::Ready(Turn::End(End::Gone(broken(&error))));
         }
+        loop {
+            match self.socket.poll_next_frame(cx) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(Err(error)) => return Poll::Ready(Turn::End(read_error(&error))),
+                Poll::Ready(Ok(frame)) if frame.opcode() == OpCode::Binary => {
+                    self.streams.receive(frame.payload());
+                    if self.reported.elapsed() >= Duration::from_secs(1) {
+                        self.reported = Instant::now();
+                        return Poll::Ready(Turn::Happened(Input::Heard));
+                    }
+                }
+                Poll::Ready(Ok(frame)) => return Poll::Ready(take(frame)),
+            }
+        }
+    }
+
+    /// Writes a batch of stream frames, once everything before it has left.
+    fn write_streams(&mut self, cx: &mut Context<'_>) -> Result<(), WebSocketError> {
+        if self.socket.poll_flush_unpin(cx)?.is_ready() {
+            for count in 0..BATCH {
+                let Poll::Ready(frame) = self.streams.poll_transmit(cx) else { break };
+                self.socket.start_send_unpin(Frame::binary(frame))?;
+                if count == BATCH - 1 {
+                    cx.waker().wake_by_ref();
+                }
+            }
+            let _ = self.socket.poll_flush_unpin(cx)?;
+        }
+        Ok(())
     }
 }
 
@@ -99,7 +136,6 @@ fn take(frame: Frame) -> Turn {
             let reason = reason.chars().filter(|c| !c.is_control()).take(120).collect();
             Turn::End(End::PeerClosed(Failure::Closed { code, reason }))
         }
-        // Binary frames belong to streams, which this version does not have: on unknown ones they are ignored.
         OpCode::Binary | OpCode::Ping | OpCode::Pong | OpCode::Continuation => Turn::Happened(Input::Heard),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use host_proto::id::HostId;
 use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
 use host_proto::server::{Input, Output, Pace, Plan, Session, Settings};
-use host_proto::{Frame, Moment, Secret, ToServer};
+use host_proto::{Frame, Moment, Secret, ToAgent, ToServer};
 use model::{TokenHash, UnixMillis};
 use server_base::clock;
 use server_base::tasks::stopped;
@@ -88,7 +88,7 @@ pub(crate) async fn serve(
 }
 
 fn features() -> Vec<String> {
-    ["deflate", "logs", "maintenance"].map(str::to_owned).to_vec()
+    ["builds", "jobs", "deflate", "logs", "maintenance", "streams", "upgrade"].map(str::to_owned).to_vec()
 }
 
 struct Connection {
@@ -214,6 +214,17 @@ impl Connection {
                 self.asked.extend(answers);
                 self.session.handle(now, Input::Send(frame));
             }
+            Errand::OpenStream(mut message, answer) => {
+                let stream = self.socket.streams.open();
+                match (&stream, message.as_mut()) {
+                    (Ok(stream), ToAgent::ExecOpen(open)) => open.stream_id = stream.id(),
+                    (Ok(stream), ToAgent::TcpOpen(open)) => open.stream_id = stream.id(),
+                    _ => return drop(answer.send(stream)),
+                }
+                if answer.send(stream).is_ok() {
+                    self.session.handle(now, Input::Send(Box::new(Frame::plain(*message))));
+                }
+            }
             Errand::Probe(answer) => {
                 self.socket.probes.push(answer);
                 self.session.handle(now, Input::Probe);
@@ -319,12 +330,20 @@ impl Connection {
                 services.ingress.handle_status(&self.id, status);
                 Ok(())
             }
+            ToServer::BuildLog(log) | ToServer::JobLog(log) => {
+                let stored = services.handle_task_log(&self.id, log).await;
+                stored.map(|is_new| self.pace.give_back(if is_new { self.cost } else { 0 }))
+            }
+            ToServer::BuildResult(result) | ToServer::JobResult(result) => {
+                services.handle_task_result(&self.id, result).await
+            }
             ToServer::Metrics(metrics) => services.heard_metrics(&self.id, *metrics).await,
             ToServer::HostLogsTail(tail) => services.heard_log(&self.id, tail).await,
             body @ (ToServer::LogsResult(_)
             | ToServer::LogLines(_)
             | ToServer::LogsEnded(_)
             | ToServer::MaintenanceStatus(_)
+            | ToServer::UpgradeStatus(_)
             | ToServer::Error(_)) => {
                 self.asked.retain(|asked| !asked.is_closed());
                 // Whoever reads too slowly loses lines; the reader is told by a gap in the numbers.

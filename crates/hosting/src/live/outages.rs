@@ -34,9 +34,14 @@ impl LiveHosts {
 
     /// Whether a host is connected and announced a protocol feature.
     pub(crate) fn supports(&self, id: &HostId, feature: &str) -> bool {
+        self.has_feature(id, feature) == Some(true)
+    }
+
+    /// Whether a host announced a protocol feature; `None` if it is not connected.
+    pub(crate) fn has_feature(&self, id: &HostId, feature: &str) -> Option<bool> {
         let hosts = lock(&self.hosts);
         let features = hosts.get(id).filter(|it| it.link.is_some()).and_then(|it| it.features.as_ref());
-        features.is_some_and(|all| all.iter().any(|it| it == feature))
+        features.map(|all| all.iter().any(|it| it == feature))
     }
 
     /// Advances the monitor and returns its new state.

@@ -26,6 +26,8 @@ pub(crate) enum AgentVerb {
     Status(StatusArgs),
     /// Allow or deny host access: absolute bind mounts, privileged containers, devices and host namespaces
     HostAccess(HostAccessArgs),
+    /// List or change the minisign public keys that may sign upgrades of this agent
+    UpgradeKeys(UpgradeKeysArgs),
     /// Leave the control plane; containers are kept unless --remove-containers is set
     Leave(LeaveArgs),
 }
@@ -74,6 +76,9 @@ pub(crate) struct JoinArgs {
     /// Name for this host [default: its hostname]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// Accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
+    #[arg(long, value_name = "KEY", value_parser = super::public_key)]
+    pub(crate) upgrade_key: Vec<String>,
     /// Start the agent and enable it at boot (systemd only)
     #[arg(long)]
     pub(crate) start: bool,
@@ -107,6 +112,19 @@ pub(crate) struct HostAccessArgs {
     /// With `allow`, every operator of the control plane can become root on this host. Shows the setting if omitted
     #[arg(value_parser = ["allow", "deny"])]
     pub(crate) setting: Option<String>,
+    #[command(flatten)]
+    pub(crate) places: Places,
+}
+
+/// `muster agent upgrade-keys`.
+#[derive(Debug, Args)]
+pub(crate) struct UpgradeKeysArgs {
+    /// Trust this key, given as text or as a minisign.pub file (repeatable)
+    #[arg(long, value_name = "KEY", value_parser = super::public_key)]
+    pub(crate) add: Vec<String>,
+    /// Stop trusting this key (repeatable)
+    #[arg(long, value_name = "KEY", value_parser = super::public_key)]
+    pub(crate) remove: Vec<String>,
     #[command(flatten)]
     pub(crate) places: Places,
 }

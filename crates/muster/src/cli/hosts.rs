@@ -1,5 +1,7 @@
 //! The command line of `muster hosts`.
 
+use std::path::PathBuf;
+
 use clap::{ArgAction, ArgGroup, Args, Subcommand};
 
 use crate::complete::{Noun, names};
@@ -37,6 +39,11 @@ pub(crate) enum HostsVerb {
     Rm(HostsRm),
     /// Show a host's recent errors and deployment steps, even if it is offline
     Log(HostsLog),
+    /// Upgrade the agent on hosts to a signed binary, in waves; containers and traffic continue
+    Upgrade(HostsUpgrade),
+    /// List, show or cancel agent upgrades
+    #[command(subcommand)]
+    Upgrades(HostUpgradesVerb),
     /// Manage host join tokens
     Tokens(HostTokensArgs),
 }
@@ -56,6 +63,9 @@ pub(crate) struct HostsAdd {
     /// Replace an existing host whose machine was lost or reinstalled
     #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(Noun::Host))]
     pub(crate) replace: Option<String>,
+    /// Let the host accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
+    #[arg(long, value_name = "KEY", env = "MUSTER_UPGRADE_KEY", value_parser = public_key)]
+    pub(crate) upgrade_key: Vec<String>,
     /// Wait until the host joins and its container engine responds (default on a terminal); exit code 6 if the join
     /// command expires first
     #[arg(long, overrides_with = "no_wait")]
@@ -244,4 +254,65 @@ pub(crate) struct HostsFence {
     pub(crate) consent: Consent,
     #[command(flatten)]
     pub(crate) connection: Connection,
+}
+
+/// `muster hosts upgrade`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsUpgrade {
+    /// Hosts to upgrade, in order [default: all]
+    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    pub(crate) hosts: Vec<String>,
+    /// The muster binary to install, with its signature in FILE.minisig (repeatable: one per architecture)
+    #[arg(long, short, value_name = "FILE", required = true)]
+    pub(crate) binary: Vec<PathBuf>,
+    /// Architecture of a binary whose header does not tell, as printed by `uname -m`
+    #[arg(long, value_name = "ARCH")]
+    pub(crate) arch: Option<String>,
+    /// Maximum number of hosts in one wave
+    #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) batch_size: u32,
+    /// Time a new agent has to connect before its host rolls back (10s to 1h)
+    #[arg(long, value_name = "DURATION", default_value = "120s")]
+    pub(crate) connect_timeout: String,
+    /// Do not wait for the upgrade to finish
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// What to do with upgrades. `muster hosts upgrade` starts one.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HostUpgradesVerb {
+    /// List the last 20 upgrades
+    List(HostTokensList),
+    /// Show an upgrade with each host's progress
+    Show(HostUpgradeArgs),
+    /// Cancel an upgrade; hosts that have started will finish
+    Cancel(HostUpgradeArgs),
+}
+
+/// `muster hosts upgrades show` and `cancel`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostUpgradeArgs {
+    /// Upgrade number, as shown by the list command
+    pub(crate) id: u64,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// A minisign public key, given as its text or as the path of a `minisign.pub` file.
+pub(crate) fn public_key(key_or_file: &str) -> Result<String, &'static str> {
+    let file = std::path::Path::new(key_or_file).is_file().then(|| std::fs::read_to_string(key_or_file).ok());
+    let text = file.flatten().unwrap_or_else(|| key_or_file.to_owned());
+    let key = host_proto::upgrade::public_keys(&text).next();
+    key.ok_or(
+        "not a minisign public key; pass the key that starts with RW, or the path of a minisign.pub file",
+    )
 }

@@ -3,12 +3,15 @@
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use host_agent::upgrade::keys;
 use host_agent::{JoinFailure, JoinOptions, Options, Setting, units};
 use host_proto::Secret;
 use host_proto::join::TrustAnchor;
 
 use super::consent;
-use crate::cli::agent::{AgentArgs, AgentVerb, HostAccessArgs, JoinArgs, LeaveArgs, Places, StatusArgs};
+use crate::cli::agent::{
+    AgentArgs, AgentVerb, HostAccessArgs, JoinArgs, LeaveArgs, Places, StatusArgs, UpgradeKeysArgs,
+};
 use crate::failure::{Failure, Kind};
 use crate::logging::{self, LogFormat};
 use crate::output::{self, counted};
@@ -25,7 +28,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
         AgentVerb::Join(args) => runtime.block_on(join(*args)),
         AgentVerb::Run(places) => {
             logging::start(LogFormat::Text, debug);
-            let options = with_netd(options(places)?);
+            let options = Options { program: std::env::current_exe().ok(), ..with_netd(options(places)?) };
             let done =
                 async { host_agent::run(options, stop_signal()?).await.map_err(|error| Failure::of(&error)) };
             runtime.block_on(done)
@@ -43,6 +46,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
             runtime.block_on(boot(with_netd(options(places)?)))
         }
         AgentVerb::HostAccess(args) => host_access(args),
+        AgentVerb::UpgradeKeys(args) => upgrade_keys(args),
         AgentVerb::Status(args) => status(args),
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
     }
@@ -126,6 +130,7 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
             _ => failure,
         }
     })?;
+    change_keys(&agent, &args.upgrade_key, &[])?;
     output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
     match (args.start, units::has_systemd()) {
         (true, true) => {
@@ -203,6 +208,20 @@ fn host_access(args: HostAccessArgs) -> Result<(), Failure> {
         true => format!("Host access is allowed on {name}, for deployments with --allow-host-access."),
         false => format!("Host access is denied on {name}. Existing containers keep the access they have."),
     })
+}
+
+fn upgrade_keys(args: UpgradeKeysArgs) -> Result<(), Failure> {
+    let keys = change_keys(&options(args.places)?, &args.add, &args.remove)?;
+    if keys.is_empty() {
+        output::note("This host accepts no upgrades. Trust a key with: muster agent upgrade-keys --add KEY");
+    }
+    keys.iter().try_for_each(|key| output::line(key))
+}
+
+/// Returns the keys that are trusted afterwards.
+fn change_keys(options: &Options, add: &[String], remove: &[String]) -> Result<Vec<String>, Failure> {
+    let keys = keys::change(options, add, remove).and_then(|()| keys::list(options));
+    keys.map_err(|error| Failure::of(&error).at(&options.upgrade_keys_file().display().to_string()))
 }
 
 fn status(args: StatusArgs) -> Result<(), Failure> {

@@ -1,6 +1,8 @@
 //! The WebSocket of a host, and the one place here that names its codec.
 
-use std::time::Duration;
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Request, Response, header};
@@ -8,6 +10,7 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use host_proto::join::SUBPROTOCOL;
 use host_proto::limits::{COMPRESS_FROM, MAX_MESSAGE};
+use host_proto::stream::{Mux, Side};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use tokio::sync::oneshot;
@@ -27,17 +30,29 @@ const SEND: Duration = Duration::from_secs(60);
 /// How long a peer may take to answer a close frame.
 const GOODBYE: Duration = Duration::from_secs(3);
 
+/// How many stream frames are written at once. A control message waits for no more than these.
+const BATCH: usize = 8;
+
 /// A connection.
 pub(crate) struct Socket {
     ws: WebSocket<TokioIo<Upgraded>>,
     pub(super) probes: Vec<oneshot::Sender<bool>>,
+    pub(super) streams: Mux,
+    /// When a stream frame was last reported as a sign of life.
+    reported: Instant,
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.streams.close();
+    }
 }
 
 /// What came.
 pub(crate) enum Answer {
     /// A text.
     Text(String),
-    /// A ping or pong.
+    /// A ping, a pong or a stream frame.
     Other,
     /// Nothing more will.
     End,
@@ -95,21 +110,20 @@ impl Accepted {
         let stream = TokioIo::new(self.upgrade.await.ok()?);
         let extensions = self.extensions.as_deref();
         let ws = WebSocket::from_stream_with_extensions(stream, Role::Server, extensions, options()).ok()?;
-        Some(Socket { ws, probes: Vec::new() })
+        Some(Socket { ws, probes: Vec::new(), streams: Mux::new(Side::Server), reported: Instant::now() })
     }
 }
 
 impl Socket {
     /// What comes next.
     pub(super) async fn next(&mut self) -> Answer {
-        match self.ws.next_frame().await {
+        match poll_fn(|cx| self.poll_frame(cx)).await {
             Ok(frame) => match frame.opcode() {
                 OpCode::Text => match std::str::from_utf8(frame.payload()) {
                     Ok(text) => Answer::Text(text.to_owned()),
                     Err(_) => Answer::End,
                 },
                 OpCode::Close => Answer::End,
-                // Frames of streams have no receiver yet.
                 OpCode::Binary | OpCode::Ping | OpCode::Pong | OpCode::Continuation => Answer::Other,
             },
             Err(WebSocketError::ConnectionClosed | WebSocketError::IoError(_)) => Answer::End,
@@ -117,6 +131,28 @@ impl Socket {
                 tracing::debug!(%error, "host WebSocket closed");
                 Box::pin(self.linger()).await;
                 Answer::End
+            }
+        }
+    }
+
+    /// Carries stream frames both ways, and returns the next frame that the session should know of.
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, WebSocketError>> {
+        if self.ws.poll_flush_unpin(cx)?.is_ready() {
+            for count in 0..BATCH {
+                let Poll::Ready(frame) = self.streams.poll_transmit(cx) else { break };
+                self.ws.start_send_unpin(Frame::binary(frame))?;
+                if count == BATCH - 1 {
+                    cx.waker().wake_by_ref();
+                }
+            }
+            let _ = self.ws.poll_flush_unpin(cx)?;
+        }
+        loop {
+            let frame = ready!(self.ws.poll_next_frame(cx))?;
+            let carried = frame.opcode() == OpCode::Binary && self.streams.receive(frame.payload());
+            if !carried || self.reported.elapsed() >= Duration::from_secs(1) {
+                self.reported = Instant::now();
+                return Poll::Ready(Ok(frame));
             }
         }
     }

@@ -1,5 +1,7 @@
 //! `muster hosts`: look at hosts and change what operators say about them. Adding one is [`super::join`].
 
+mod upgrades;
+
 use api::hosts::{ChangeHost, Host, JoinToken};
 
 use super::{availability, bytes, counted, join, or_dash, page, watched};
@@ -26,6 +28,8 @@ pub(crate) fn hosts(args: HostsArgs, global: &Global) -> Result<(), Failure> {
         HostsVerb::Failover(args) => runtime.block_on(availability::failover(&args, global)),
         HostsVerb::Fence(args) => runtime.block_on(availability::fence(&args, global)),
         HostsVerb::Rm(args) => runtime.block_on(rm(&args, global)),
+        HostsVerb::Upgrade(args) => runtime.block_on(upgrades::upgrade(args, global)),
+        HostsVerb::Upgrades(verb) => runtime.block_on(upgrades::upgrades(verb, global)),
         HostsVerb::Log(args) => runtime.block_on(log(&args, global)),
         HostsVerb::Tokens(HostTokensArgs { verb: HostTokensVerb::List(args) }) => {
             runtime.block_on(tokens(&args, global))

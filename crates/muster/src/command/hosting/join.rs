@@ -26,7 +26,9 @@ pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> 
         expires_in_seconds: Some(expires.as_secs()),
         for_host: args.replace,
     };
-    let created = client.create_join_token(&new).await?;
+    let mut created = client.create_join_token(&new).await?;
+    // Added here: the keys are not the server's to choose. They are base64, so the quotes hold.
+    created.command.extend(args.upgrade_key.iter().map(|key| format!(" --upgrade-key '{key}'")));
     let format = args.output.format;
     output::value(format, &created, || paste(&created), || vec![created.command.clone()])?;
     if ["//127.", "//localhost", "//[::1]"].iter().any(|here| created.command.contains(here)) {

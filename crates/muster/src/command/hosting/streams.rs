@@ -1,15 +1,30 @@
-//! Commands.
+//! `muster exec` and `muster port-forward`: what both need to open a stream.
 
-use crate::cli::Global;
-use crate::failure::Failure;
+mod exec;
+mod port_forward;
 
-pub(crate) fn exec(_args: crate::cli::streams::ExecArgs, _global: &Global) -> Result<(), Failure> {
-    Ok(())
+use api::client::OpenStream;
+use api::streams::StreamRequest;
+use api::{Client, ClientError};
+
+use crate::cli::streams::Target;
+use crate::failure::{Failure, Kind};
+pub(crate) use exec::exec;
+pub(crate) use port_forward::port_forward;
+
+/// The most bytes in one message to the server.
+const CHUNK: usize = 128 << 10;
+
+async fn open(client: &Client, target: &Target, request: &StreamRequest) -> Result<OpenStream, Failure> {
+    let (project, service) = super::parts(&target.service, "service")?;
+    client.open_stream(project, service, request).await.map_err(failure)
 }
 
-pub(crate) fn port_forward(
-    _args: crate::cli::streams::PortForwardArgs,
-    _global: &Global,
-) -> Result<(), Failure> {
-    Ok(())
+fn failure(error: ClientError) -> Failure {
+    match error.status() {
+        Some(428) => {
+            Failure::new(Kind::Refused, error.to_string()).hint("To continue, add --allow-host-access.")
+        }
+        _ => error.into(),
+    }
 }

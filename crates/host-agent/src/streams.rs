@@ -1,0 +1,182 @@
+//! Serves exec sessions and tunnel connections (REQ-4), each in a task that ends with its stream (REQ-13).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use host_drivers::docker::Engine;
+use host_drivers::docker::exec::{Exec, Process};
+use host_proto::DesiredState;
+use host_proto::id::ReplicaId;
+use host_proto::report::ReplicaReport;
+use host_proto::stream::{Channel, ExecOpen, Payload, Reset, ResetCode, Stream, TcpOpen};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+/// The most bytes read from a socket at once.
+const READ: usize = 128 << 10;
+/// The most output that is buffered for a process that has exited: more than the engine and the pipes hold.
+const FINAL_OUTPUT: usize = 4 << 20;
+
+/// A container that may be entered.
+pub(crate) struct Target {
+    engine: Arc<Engine>,
+    container: String,
+}
+
+impl Target {
+    pub(crate) fn find(
+        id: &ReplicaId,
+        engine: Option<Arc<Engine>>,
+        desired: Option<&DesiredState>,
+        reports: &[ReplicaReport],
+    ) -> Result<Self, Reset> {
+        let engine = engine.ok_or_else(|| failed("the container engine is not responding"))?;
+        let spec = desired.and_then(|state| state.replicas.iter().find(|it| it.replica_id == *id));
+        let container = reports.iter().find(|it| it.replica_id == *id).and_then(|it| it.container_id.clone());
+        let (Some(desired), Some(spec), Some(container)) = (desired, spec, container) else {
+            return Err(failed("the replica is not running on this host"));
+        };
+        if !engine.permits_entry(desired, spec) {
+            let reason = "the replica has host access, which its host denies; to allow it, run there: \
+                          sudo muster agent host-access allow";
+            return Err(Reset::new(ResetCode::Forbidden, reason));
+        }
+        Ok(Self { engine, container })
+    }
+}
+
+pub(crate) async fn exec(stream: Stream, target: Result<Target, Reset>, open: ExecOpen) {
+    let session = async {
+        let Target { engine, container } = target?;
+        let Exec { input, output, process } =
+            engine.exec(&container, &open).await.map_err(|it| failed(it.text))?;
+        stream.notify(Payload::Opened);
+        tokio::select! {
+            result = copy_output(&stream, output, &process) => result,
+            result = copy_input(&stream, input, open.tty.is_some()) => result,
+            reset = obey_controls(&stream, &process) => Err(reset),
+        }
+    };
+    if let Err(reset) = session.await {
+        stream.reset(reset);
+    }
+}
+
+/// Sends the output, then the exit code.
+async fn copy_output(
+    stream: &Stream,
+    mut output: BoxStream<'static, (Channel, Bytes)>,
+    process: &Process,
+) -> Result<(), Reset> {
+    let (mut backlog, mut buffered) = (VecDeque::new(), 0);
+    loop {
+        if backlog.is_empty() {
+            backlog.extend(output.next().await);
+        }
+        let Some((channel, data)) = backlog.pop_front() else { break };
+        // Two seconds after a process exits, the engine discards the output that it could not deliver.
+        let rescue = async {
+            while !process.is_gone() {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            while buffered < FINAL_OUTPUT
+                && let Some(item) = output.next().await
+            {
+                buffered += item.1.len();
+                backlog.push_back(item);
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            sent = stream.send(channel, &data) => sent?,
+            () = rescue => {}
+        }
+    }
+    let code =
+        process.exit_code().await.map_err(|it| failed(format!("the exit code is unknown: {}", it.text)))?;
+    stream.notify(Payload::Eof);
+    stream.notify(Payload::Exit(code));
+    Ok(())
+}
+
+/// Ends only when the stream is reset. Input that the process no longer takes is discarded.
+async fn copy_input(stream: &Stream, mut input: impl AsyncWrite + Unpin, tty: bool) -> Result<(), Reset> {
+    loop {
+        let _ = match stream.recv().await? {
+            Payload::Data(_, data) => input.write_all(&data).await,
+            // Closing a terminal's input would end its output too. Ctrl-D is its end of file.
+            Payload::Eof if tty => input.write_all(b"\x04").await,
+            _ => input.shutdown().await,
+        };
+    }
+}
+
+async fn obey_controls(stream: &Stream, process: &Process) -> Reset {
+    loop {
+        match stream.control().await {
+            Ok(Payload::Resize(size)) => process.resize(size).await,
+            Ok(Payload::Signal(name)) => process.signal(&name),
+            Ok(_) => {}
+            Err(reset) => return reset,
+        }
+    }
+}
+
+pub(crate) async fn tunnel(stream: Stream, target: Result<Target, Reset>, open: TcpOpen) {
+    let session = async {
+        let Target { engine, container } = target?;
+        let mut socket = engine.dial(&container, open.port).await.map_err(|it| failed(it.text))?;
+        stream.notify(Payload::Opened);
+        let aborted = async {
+            loop {
+                stream.control().await?;
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = copy_both(&stream, &mut socket) => result,
+            result = aborted => result,
+        };
+        if result.is_err() {
+            let _ = socket.set_zero_linger();
+        }
+        result
+    };
+    if let Err(reset) = session.await {
+        stream.reset(reset);
+    }
+}
+
+async fn copy_both(stream: &Stream, socket: &mut TcpStream) -> Result<(), Reset> {
+    let aborted =
+        |error: std::io::Error| Reset::new(ResetCode::Aborted, format!("the replica aborted: {error}"));
+    let (mut reader, mut writer) = socket.split();
+    let upload = async {
+        while let Payload::Data(_, data) = stream.recv().await? {
+            if let Err(error) = writer.write_all(&data).await {
+                return Ok(Err(aborted(error)));
+            }
+        }
+        Ok(writer.shutdown().await.map_err(aborted))
+    };
+    let download = async {
+        let mut buffer = Vec::with_capacity(READ);
+        while reader.read_buf(&mut buffer).await.map_err(aborted)? > 0 {
+            stream.send(Channel::Out, &buffer).await?;
+            buffer.clear();
+        }
+        stream.notify(Payload::Eof);
+        Ok::<(), Reset>(())
+    };
+    // After a failed write, what the replica sent before it closed is still delivered.
+    tokio::try_join!(upload, download)?.0
+}
+
+fn failed(reason: impl Into<String>) -> Reset {
+    Reset::new(ResetCode::Failed, reason)
+}

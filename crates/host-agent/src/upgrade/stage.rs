@@ -1,0 +1,161 @@
+//! Downloads and verifies a binary. It is not executable before its hash and signature are verified.
+
+use std::fs::{File, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use host_proto::upgrade::{DOWNLOAD_PATH, MAX_BINARY, Upgrade};
+use http::{Request, header};
+use http_body_util::{BodyExt as _, Full};
+use minisign_verify::{PublicKey, Signature};
+use sha2::{Digest as _, Sha256};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
+
+use super::keys;
+use crate::dial::{Connection, Endpoint};
+use crate::identity::Identity;
+use crate::options::Options;
+
+/// How long a download may make no progress, and how long a new binary may take to print its version.
+const STALL: Duration = Duration::from_secs(30);
+const ATTEMPTS: u32 = 3;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Where the new binary waits: on the file system of the installed one, so that a rename installs it.
+pub(super) fn staged_path(program: &Path) -> PathBuf {
+    program.with_added_extension("new")
+}
+
+pub(super) fn discard(options: &Options) {
+    if let Some(program) = &options.program {
+        let _ = std::fs::remove_file(staged_path(program));
+    }
+}
+
+/// Stages the binary and returns its version; `None` if it is the one that runs.
+pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option<String>, String> {
+    let program =
+        options.program.clone().ok_or("this agent is part of `muster dev` and cannot be upgraded")?;
+    let signature =
+        Signature::decode(&request.signature).map_err(|error| format!("invalid signature: {error}"))?;
+    let key = signing_key(options, &signature)?;
+    if has_hash("/proc/self/exe".into(), &request.sha256).await {
+        return Ok(None);
+    }
+    let staged = staged_path(&program);
+    for attempt in 1.. {
+        discard(options);
+        match download(options, request, &staged).await {
+            Ok(()) => break,
+            Err(error) if attempt == ATTEMPTS => {
+                return Err(format!("cannot download to {}: {error}", staged.display()));
+            }
+            Err(_) => tokio::time::sleep(Duration::from_secs(2) * attempt).await,
+        }
+    }
+    let (path, sha256) = (staged.clone(), request.sha256.clone());
+    let verified = tokio::task::spawn_blocking(move || verify(&path, &sha256, &key, &signature)).await;
+    verified.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let version =
+        run(&staged, &["--version"]).await.map_err(|why| format!("the new binary does not run: {why}"))?;
+    let version = version.strip_prefix("muster ").ok_or("the signed file is not a muster binary")?;
+    // An agent without this command could not report the result.
+    let capable = run(&staged, &["agent", "upgrade-keys", "--help"]).await;
+    capable
+        .map_err(|_| format!("muster {version} does not support upgrades; install it with a join command"))?;
+    Ok(Some(version.to_owned()))
+}
+
+fn signing_key(options: &Options, signature: &Signature) -> Result<PublicKey, String> {
+    let trusted = keys::list(options).map_err(|error| format!("cannot read the upgrade keys: {error}"))?;
+    for key in trusted.iter().filter_map(|key| PublicKey::from_base64(key).ok()) {
+        match key.verify_stream(signature).map(drop) {
+            Ok(()) => return Ok(key),
+            Err(minisign_verify::Error::UnexpectedKeyId) => {}
+            Err(_) => {
+                return Err(
+                    "legacy minisign signatures are not supported; sign with `minisign -S -H`".to_owned()
+                );
+            }
+        }
+    }
+    let cause = if trusted.is_empty() {
+        "this host has no upgrade key"
+    } else {
+        "this host does not trust the signing key"
+    };
+    Err(format!("{cause}; run there: sudo muster agent upgrade-keys --add PUBLIC-KEY"))
+}
+
+async fn download(options: &Options, request: &Upgrade, to: &Path) -> Result<(), Error> {
+    let (_, joined) = Identity::read_joined(&options.identity)?;
+    let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{DOWNLOAD_PATH}/{}", request.sha256));
+    let tls = crate::trust::client_config(&joined.trust_anchors)?;
+    let get = Request::get(endpoint.target())
+        .header(header::HOST, endpoint.authority())
+        .header(header::USER_AGENT, crate::user_agent())
+        .header(header::AUTHORIZATION, format!("Bearer {}", joined.host_token.expose()))
+        .body(Full::default())?;
+    let mut connection = timeout(STALL, Connection::open(&endpoint, &tls)).await??;
+    let response = timeout(STALL, connection.send(&endpoint, get)).await??;
+    if !response.status().is_success() {
+        return Err(format!("{endpoint} returned {}", response.status()).into());
+    }
+    let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(to).await?;
+    let mut file = tokio::io::BufWriter::with_capacity(1 << 20, file);
+    let (mut body, mut left) = (response.into_body(), request.size.min(MAX_BINARY));
+    while let Some(frame) = timeout(STALL, body.frame()).await? {
+        let Ok(data) = frame?.into_data() else { continue };
+        left = left.checked_sub(data.len() as u64).ok_or("the binary is larger than announced")?;
+        file.write_all(&data).await?;
+    }
+    file.flush().await?;
+    Ok(file.get_ref().sync_all().await?)
+}
+
+fn verify(path: &Path, sha256: &str, key: &PublicKey, signature: &Signature) -> Result<(), Error> {
+    let mut verifier = key.verify_stream(signature)?;
+    let actual = hash(path, |chunk| verifier.update(chunk))?;
+    if actual != sha256 {
+        return Err(
+            format!("checksum mismatch: expected SHA-256 {sha256}, but the download has {actual}").into()
+        );
+    }
+    verifier.finalize().map_err(|_| "bad signature: it does not match the binary")?;
+    Ok(std::fs::set_permissions(path, Permissions::from_mode(0o755))?)
+}
+
+pub(super) async fn has_hash(path: PathBuf, sha256: &str) -> bool {
+    matches!(tokio::task::spawn_blocking(move || hash(&path, |_| ())).await, Ok(Ok(actual)) if actual == sha256)
+}
+
+/// The SHA-256 of a file. `also` sees its content.
+fn hash(path: &Path, mut also: impl FnMut(&[u8])) -> io::Result<String> {
+    let (mut file, mut digest, mut buffer) = (File::open(path)?, Sha256::new(), vec![0; 256 << 10]);
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok(hex::encode(digest.finalize()));
+        }
+        digest.update(&buffer[..count]);
+        also(&buffer[..count]);
+    }
+}
+
+/// The first line that a successful command prints.
+async fn run(program: &Path, arguments: &[&str]) -> Result<String, String> {
+    let mut command = tokio::process::Command::new(program);
+    let output =
+        timeout(STALL, command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()).await;
+    let output = output.map_err(|_| "it hangs")?.map_err(|error| error.to_string())?;
+    let first_line = |bytes: &[u8]| String::from_utf8_lossy(bytes).lines().next().unwrap_or("").to_owned();
+    match output.status.success() {
+        true => Ok(first_line(&output.stdout)),
+        false => Err(format!("{} {}", output.status, first_line(&output.stderr)).trim_end().to_owned()),
+    }
+}

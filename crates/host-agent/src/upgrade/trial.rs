@@ -1,0 +1,181 @@
+//! The trial of a staged binary. The old agent is its parent, so the rollback needs nothing from the new one.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use host_proto::upgrade::{UpgradePhase, UpgradeStatus};
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Record, stage};
+use crate::options::Options;
+use crate::run::{RunError, lock};
+
+/// Set in the environment of the agent on trial.
+const ON_TRIAL: &str = "MUSTER_AGENT_ON_TRIAL";
+/// How long the new agent must stay connected.
+const STABLE: Duration = Duration::from_secs(10);
+/// How long it may take to stop.
+const STOP: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(100);
+
+/// What the process does after [`settle`].
+pub(crate) enum Startup {
+    /// Runs the agent, with the status of the last upgrade.
+    Run(Option<UpgradeStatus>),
+    /// Exits: it was told to stop.
+    Exit,
+}
+
+/// Replaces this process with the installed binary. Returns only if that fails.
+pub(crate) fn restart(program: &Path) -> RunError {
+    let source = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
+    RunError::File { path: program.to_owned(), source }
+}
+
+/// Completes an unfinished upgrade before the agent starts. After a successful trial it does not return.
+pub(crate) async fn settle(
+    options: &Options,
+    shutdown: impl Future<Output = ()>,
+) -> Result<Startup, RunError> {
+    let Some(mut record) = Record::load(options) else { return Ok(Startup::Run(None)) };
+    let unfinished = !record.status.phase.is_final() && std::env::var_os(ON_TRIAL).is_none();
+    let Some(program) = options.program.as_deref().filter(|_| unfinished) else {
+        return Ok(Startup::Run(Some(record.status)));
+    };
+    let _lock = lock(options, "upgrade.lock")?;
+    let (fresh, mut stopped) = (!record.tried, false);
+    let result = match fresh {
+        true => {
+            let shutdown = async {
+                shutdown.await;
+                stopped = true;
+            };
+            run_trial(options, program, &mut record, shutdown).await
+        }
+        false => recover(program, &record).await,
+    };
+    record.status.phase = if result.is_ok() { UpgradePhase::Upgraded } else { UpgradePhase::RolledBack };
+    record.status.error = result.err();
+    if let Err(error) = record.save(options) {
+        tracing::warn!("cannot record the result of the upgrade: {error}");
+    }
+    match &record.status.error {
+        None if fresh => return Err(restart(program)),
+        None => {}
+        Some(error) => tracing::error!("upgrade rolled back: {error}"),
+    }
+    stage::discard(options);
+    Ok(if stopped { Startup::Exit } else { Startup::Run(Some(record.status)) })
+}
+
+async fn run_trial(
+    options: &Options,
+    program: &Path,
+    record: &mut Record,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), String> {
+    let staged = stage::staged_path(program);
+    record.tried = true;
+    record.save(options).map_err(|error| format!("cannot record the upgrade: {error}"))?;
+    tracing::info!("starting {} on trial", staged.display());
+    let mut command = Command::new(&staged);
+    command
+        .args(std::env::args_os().skip(1))
+        .env(ON_TRIAL, "1")
+        .process_group(0)
+        .stdin(std::process::Stdio::null());
+    let mut child = command.spawn().map_err(|error| format!("cannot start the new agent: {error}"))?;
+    let pid = child.id().and_then(|id| i32::try_from(id).ok()).ok_or("the new agent has no process ID")?;
+    record.child = start_time(pid).map(|time| (pid, time));
+    let _ = record.save(options);
+    let limit = Duration::from_millis(record.request.confirm_timeout_ms.min(3_600_000));
+    let connected = tokio::select! {
+        status = child.wait() => Err(match status {
+            Ok(status) => format!("the new agent crashed ({status}); see the host's journal"),
+            Err(error) => format!("cannot watch the new agent: {error}"),
+        }),
+        result = until_stable(options, pid, limit) => result,
+        () = shutdown => Err("the agent was stopped during the upgrade".to_owned()),
+    };
+    // An agent that connected and then hung does not stop when it is asked to.
+    let clean = stop(&mut child, pid, if connected.is_ok() { STOP } else { Duration::from_secs(2) }).await;
+    connected?;
+    if !clean {
+        return Err("the new agent connected, but then stopped responding".to_owned());
+    }
+    install(&staged, program).map_err(|error| format!("cannot replace {}: {error}", program.display()))?;
+    tracing::info!("installed the new agent as {}", program.display());
+    Ok(())
+}
+
+/// Waits until the agent has been connected for [`STABLE`], on a connection that began within `limit`.
+async fn until_stable(options: &Options, pid: i32, limit: Duration) -> Result<(), String> {
+    let deadline = Instant::now() + limit;
+    let mut connection: Option<(String, Instant)> = None;
+    loop {
+        sleep(POLL).await;
+        let running = crate::status(options).ok().and_then(|it| it.running);
+        let running = running.filter(|it| i64::from(it.pid) == i64::from(pid)).unwrap_or_default();
+        connection = connection.filter(|(since, _)| running.online && *since == running.since);
+        match &connection {
+            Some((_, began)) if began.elapsed() >= STABLE => return Ok(()),
+            Some(_) => {}
+            None if Instant::now() >= deadline => {
+                let reason = running.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+                return Err(format!("the new agent did not connect within {} s{reason}", limit.as_secs()));
+            }
+            None => connection = running.online.then(|| (running.since, Instant::now())),
+        }
+    }
+}
+
+/// Ends the child and its process group. Returns whether it exited cleanly in time.
+async fn stop(child: &mut Child, pid: i32, limit: Duration) -> bool {
+    if child.id().is_some() {
+        let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
+    }
+    let clean = matches!(timeout(limit, child.wait()).await, Ok(Ok(status)) if status.success());
+    let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
+    let _ = timeout(STOP, child.wait()).await;
+    clean
+}
+
+fn install(staged: &Path, program: &Path) -> io::Result<()> {
+    // Only a convenience for a manual rollback.
+    let previous = program.with_added_extension("previous");
+    let _ = std::fs::remove_file(&previous);
+    let _ = std::fs::hard_link(program, &previous);
+    std::fs::rename(staged, program)?;
+    let _ = program.parent().map(|directory| File::open(directory)?.sync_all());
+    Ok(())
+}
+
+/// Settles a trial whose parent died, or whose host lost power.
+async fn recover(program: &Path, record: &Record) -> Result<(), String> {
+    if let Some((pid, time)) = &record.child
+        && start_time(*pid).as_ref() == Some(time)
+    {
+        let _ = killpg(Pid::from_raw(*pid), Signal::SIGKILL);
+        let deadline = Instant::now() + STOP;
+        while start_time(*pid).is_some() && Instant::now() < deadline {
+            sleep(POLL).await;
+        }
+    }
+    match stage::has_hash(program.to_owned(), &record.request.sha256).await {
+        true => Ok(()),
+        false => Err("the agent or its host restarted during the upgrade".to_owned()),
+    }
+}
+
+/// Tells a process from a later one with the same ID: the boot, and field 22 of its `stat`.
+fn start_time(pid: i32) -> Option<String> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let ticks = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?;
+    Some(format!("{} {ticks}", crate::machine::boot_id()))
+}

@@ -1,0 +1,87 @@
+//! Agent upgrades (REQ-5, REQ-6). The server repeats [`Upgrade`] until the answer is final; a host acts on an ID once.
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{TEXT, WORD};
+use crate::trim::{Trim, line};
+
+/// The feature that a host announces if it can upgrade itself.
+pub const FEATURE: &str = "upgrade";
+/// Where a host downloads a binary: this, a slash and the SHA-256.
+pub const DOWNLOAD_PATH: &str = "/api/agent/v1/upgrades";
+/// The largest agent binary, in bytes.
+pub const MAX_BINARY: u64 = 1 << 30;
+
+/// Replace the agent's binary. The keys that may sign it are the host's own setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// Identifies the attempt.
+    pub upgrade_id: String,
+    /// SHA-256 of the binary, in lowercase hexadecimal.
+    pub sha256: String,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its minisign signature file.
+    pub signature: String,
+    /// How long the new agent has to connect, in milliseconds.
+    pub confirm_timeout_ms: u64,
+}
+
+/// The answer to [`Upgrade`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeStatus {
+    /// Which attempt.
+    pub upgrade_id: String,
+    /// How far it is.
+    pub phase: UpgradePhase,
+    /// The version of the new binary, once it is verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Why it failed or was rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// How far a host's upgrade is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradePhase {
+    /// The binary is being downloaded and verified.
+    Downloading,
+    /// The new agent is on trial.
+    Restarting,
+    /// The new binary is installed.
+    Upgraded,
+    /// The host had this binary already.
+    Unchanged,
+    /// The binary was refused. The agent did not restart.
+    Failed,
+    /// The new agent failed its trial, and the old one runs again.
+    RolledBack,
+}
+
+impl UpgradePhase {
+    /// Whether the attempt is over.
+    pub const fn is_final(self) -> bool {
+        !matches!(self, Self::Downloading | Self::Restarting)
+    }
+}
+
+impl Trim for UpgradeStatus {
+    fn trim(&mut self) {
+        line(&mut self.upgrade_id, WORD);
+        self.version.iter_mut().for_each(|it| line(it, WORD));
+        self.error.iter_mut().for_each(|it| line(it, TEXT));
+    }
+}
+
+/// Whether a text is a minisign signature file.
+pub fn is_signature(text: &str) -> bool {
+    text.len() <= 16 << 10 && minisign_verify::Signature::decode(text).is_ok()
+}
+
+/// The minisign public keys in a text, in base64. Other lines, such as the comment in `minisign.pub`, are ignored.
+pub fn public_keys(text: &str) -> impl Iterator<Item = String> {
+    let is_key = |line: &&str| minisign_verify::PublicKey::from_base64(line).is_ok();
+    text.trim_start_matches('\u{feff}').lines().map(str::trim).filter(is_key).map(str::to_owned)
+}

@@ -1,0 +1,186 @@
+//! The pure decisions of an upgrade: one host, then a tenth, then the rest in batches, stopping at the first failure.
+
+use std::time::Duration;
+
+use host_proto::upgrade::UpgradePhase::{Downloading, Failed, RolledBack, Upgraded};
+use host_proto::upgrade::UpgradeStatus;
+use model::UnixMillis;
+use store::hosting::upgrades::HostState::{Pending, Skipped, Started};
+use store::hosting::upgrades::{HostProgress, Plan};
+
+/// How much longer than the trial's timeout a host may be silent.
+const SILENCE: Duration = Duration::from_secs(120);
+/// How often an unchanged answer is written down.
+const HEARTBEAT: Duration = Duration::from_secs(30);
+
+/// Whether a host can be told to upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Ready,
+    /// It is expected to reconnect.
+    Awaited,
+    Offline,
+}
+
+pub(super) fn is_active(host: &HostProgress) -> bool {
+    matches!(host.state, Started(phase) if !phase.is_final())
+}
+
+fn has_failed(host: &HostProgress) -> bool {
+    matches!(host.state, Started(Failed | RolledBack))
+}
+
+/// The state of an upgrade that has ended.
+pub(super) fn outcome(plan: &Plan, cancelled: bool) -> &'static str {
+    match (plan.hosts.iter().any(has_failed), cancelled) {
+        (true, _) => "failed",
+        (false, true) => "cancelled",
+        (false, false) => "done",
+    }
+}
+
+/// Applies a host's answer, or its silence. Time in which the server was down does not count.
+pub(super) fn observe(
+    host: &mut HostProgress,
+    answer: Option<UpgradeStatus>,
+    timeout_s: u32,
+    now: UnixMillis,
+    uptime: Duration,
+) {
+    if !is_active(host) {
+        return;
+    }
+    let silence = now.since(UnixMillis(host.heard_at));
+    match answer {
+        Some(status) => {
+            if silence >= HEARTBEAT || host.state != Started(status.phase) {
+                host.heard_at = now.0;
+            }
+            (host.state, host.to_version, host.reason) =
+                (Started(status.phase), status.version, status.error);
+        }
+        None if silence.min(uptime) > SILENCE + Duration::from_secs(timeout_s.into()) => {
+            host.state = Started(Failed);
+            host.reason = Some("the host stopped answering; check its version when it is back".to_owned());
+        }
+        None => {}
+    }
+}
+
+/// Starts the next wave when the current one is over. Returns whether the upgrade has ended.
+pub(super) fn step(
+    plan: &mut Plan,
+    cancelled: bool,
+    now: UnixMillis,
+    reach: impl Fn(&HostProgress) -> Reach,
+) -> bool {
+    if plan.hosts.iter().any(is_active) {
+        return false;
+    }
+    let stop = match outcome(plan, cancelled) {
+        "failed" => Some("the upgrade stopped at a failed host"),
+        "cancelled" => Some("the upgrade was cancelled"),
+        _ => None,
+    };
+    // Only a host that switched binaries proves anything.
+    let proven = plan.hosts.iter().filter(|it| it.state == Started(Upgraded)).count();
+    let tenth = plan.hosts.iter().filter(|it| it.state != Skipped).count().div_ceil(10);
+    let size = match proven {
+        0 => 1,
+        1 => tenth,
+        _ => usize::MAX,
+    };
+    let mut room = size.min(plan.batch_size as usize);
+    let wave = plan.hosts.iter().filter_map(|it| it.wave).max().unwrap_or(0) + 1;
+    for host in plan.hosts.iter_mut().filter(|it| it.state == Pending) {
+        match (stop, reach(host)) {
+            (Some(reason), _) => (host.state, host.reason) = (Skipped, Some(reason.to_owned())),
+            _ if room == 0 => break,
+            (None, Reach::Offline) => (host.state, host.reason) = (Skipped, Some("offline".to_owned())),
+            (None, Reach::Awaited) => {}
+            (None, Reach::Ready) => {
+                (host.state, host.wave, host.heard_at) = (Started(Downloading), Some(wave), now.0);
+                room -= 1;
+            }
+        }
+    }
+    !plan.hosts.iter().any(|it| it.state == Pending || is_active(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use host_proto::upgrade::UpgradePhase::{self, Unchanged};
+
+    use super::*;
+
+    fn plan(hosts: usize, batch_size: u32) -> Plan {
+        let host = |number| HostProgress {
+            id: format!("hst_{number}").parse().unwrap(),
+            name: format!("h{number}"),
+            arch: String::new(),
+            state: Pending,
+            wave: None,
+            heard_at: 0,
+            from_version: String::new(),
+            to_version: None,
+            reason: None,
+        };
+        Plan { binaries: Vec::new(), batch_size, timeout_seconds: 60, hosts: (1..=hosts).map(host).collect() }
+    }
+
+    /// The sizes of the waves, when each host ends as `result` says.
+    fn waves(plan: &mut Plan, result: impl Fn(&str) -> UpgradePhase) -> Vec<usize> {
+        let reach = |host: &HostProgress| if host.name == "h40" { Reach::Offline } else { Reach::Ready };
+        let mut sizes = Vec::new();
+        while !step(plan, false, UnixMillis(0), reach) {
+            let waiting = plan.clone();
+            assert!(
+                !step(plan, false, UnixMillis(0), reach) && *plan == waiting,
+                "a wave waits for the one before"
+            );
+            let active = plan.hosts.iter_mut().filter(|it| is_active(it));
+            sizes.push(active.map(|host| host.state = Started(result(&host.name))).count());
+        }
+        sizes
+    }
+
+    #[test]
+    fn waves_are_one_host_then_a_tenth_then_batches() {
+        assert_eq!(waves(&mut plan(30, 50), |_| Upgraded), [1, 3, 26]);
+        assert_eq!(waves(&mut plan(30, 10), |_| Upgraded), [1, 3, 10, 10, 6]);
+        assert_eq!(waves(&mut plan(40, 50), |_| Upgraded), [1, 4, 34], "h40 is offline");
+        assert_eq!(
+            waves(&mut plan(30, 50), |name| if name == "h1" { Unchanged } else { Upgraded }),
+            [1, 1, 3, 25]
+        );
+    }
+
+    #[test]
+    fn h49_the_first_rollback_stops_the_upgrade() {
+        let mut plan = plan(30, 50);
+        assert_eq!(waves(&mut plan, |name| if name == "h3" { RolledBack } else { Upgraded }), [1, 3]);
+        assert_eq!(outcome(&plan, false), "failed");
+        assert_eq!(plan.hosts.iter().filter(|it| it.state == Skipped).count(), 26);
+    }
+
+    #[test]
+    fn a_cancelled_upgrade_finishes_its_wave() {
+        let mut plan = plan(3, 50);
+        step(&mut plan, false, UnixMillis(0), |_| Reach::Ready);
+        assert!(!step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
+        plan.hosts[0].state = Started(Upgraded);
+        assert!(step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
+        assert_eq!((plan.hosts[2].state, outcome(&plan, true)), (Skipped, "cancelled"));
+    }
+
+    #[test]
+    fn a_silent_host_fails_but_not_for_the_time_that_the_server_was_down() {
+        let mut plan = plan(1, 50);
+        step(&mut plan, false, UnixMillis(0), |_| Reach::Ready);
+        let (host, later) = (&mut plan.hosts[0], UnixMillis(3_600_000));
+        observe(host, None, 60, later, Duration::from_secs(180));
+        assert!(is_active(host));
+        observe(host, None, 60, later, Duration::from_secs(181));
+        assert_eq!(host.state, Started(Failed));
+    }
+}
