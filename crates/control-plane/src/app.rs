@@ -68,6 +68,7 @@ impl App {
     pub async fn build(config: Config) -> Result<Self, BuildError> {
         let Ready { store, sealer, certificates, first_start, restored_at } = setup::prepare(&config).await?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
+        let blobs = server_base::blobs::files::FileBlobs::open(&config.data_dir);
         let settings = fleet::Settings {
             terminates_tls: certificates.is_some(),
             max_agents: config.max_agents,
@@ -76,7 +77,7 @@ impl App {
             write_behind: config.write_behind,
             agent_expiry: config.agent_expiry,
             rollout_patience: config.rollout_patience,
-            blobs: server_base::blobs::files::FileBlobs::open(&config.data_dir),
+            blobs: blobs.clone(),
             server_ca: std::fs::read_to_string(config.ca_file())
                 .ok()
                 .filter(|_| config.tls == TlsChoice::Own),
@@ -88,6 +89,7 @@ impl App {
             sealer.clone(),
             hub.clone(),
             &config.data_dir,
+            blobs,
             (config.ranges, config.timers),
         )
         .await?;

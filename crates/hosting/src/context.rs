@@ -3,6 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use server_base::blobs::files::FileBlobs;
+
 use crate::hosts::install::Agents;
 use crate::services::Services;
 
@@ -12,6 +14,9 @@ pub struct Context {
     pub(crate) base: server_base::Context,
     pub(crate) services: Arc<Services>,
     pub(crate) agents: Arc<Agents>,
+    pub(crate) backups: Arc<crate::volumes::Backups>,
+    pub(crate) blobs: FileBlobs,
+    pub(crate) uploads: Arc<crate::registry::Uploads>,
 }
 
 impl Deref for Context {

@@ -13,12 +13,14 @@ pub mod metrics;
 mod registry;
 mod services;
 mod streams;
+mod tasks;
 mod upgrades;
 mod volumes;
 
 use std::path::Path;
 use std::sync::Arc;
 
+use server_base::blobs::files::FileBlobs;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
 use store::{Store, StoreError};
@@ -27,9 +29,11 @@ use utoipa_axum::router::OpenApiRouter;
 pub use context::Context;
 use hosts::install::Agents;
 pub use hosts::routes::host_endpoint;
+pub use registry::registry_endpoint;
 pub use scheduler::failover::Timers;
 pub use services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
 use services::{Services, controller};
+pub use volumes::backup_endpoint;
 
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
@@ -44,6 +48,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(streams::router())
         .merge(registry::router())
         .merge(jobs::router())
+        .merge(tasks::routes::router())
         .merge(builds::router())
 }
 
@@ -52,6 +57,9 @@ pub fn api() -> OpenApiRouter<Context> {
 pub struct Runtime {
     services: Arc<Services>,
     agents: Arc<Agents>,
+    backups: Arc<volumes::Backups>,
+    blobs: FileBlobs,
+    uploads: Arc<registry::Uploads>,
 }
 
 impl Runtime {
@@ -61,16 +69,17 @@ impl Runtime {
         sealer: Sealer,
         hub: Arc<Hub>,
         data_dir: &Path,
+        blobs: FileBlobs,
         (ranges, timers): (Ranges, Timers),
     ) -> Result<Self, StoreError> {
         let live = Arc::new(live::LiveHosts::load(&store, timers).await?);
         let services = Services::load(store, sealer, hub, live, ranges).await?;
-        Ok(Self { services, agents: Arc::new(Agents::new(data_dir, ranges.networks)) })
+        Ok(Self { services, blobs, uploads: Arc::default(), backups: Arc::new(volumes::Backups::open(data_dir)), agents: Arc::new(Agents::new(data_dir, ranges.networks)) })
     }
 
     /// The state for the routes of [`api()`] and [`host_endpoint`].
     pub fn context(&self, base: server_base::Context) -> Context {
-        Context { base, services: self.services.clone(), agents: self.agents.clone() }
+        Context { base, blobs: self.blobs.clone(), uploads: self.uploads.clone(), backups: self.backups.clone(), services: self.services.clone(), agents: self.agents.clone() }
     }
 
     /// Starts the background tasks.
@@ -78,7 +87,7 @@ impl Runtime {
         base.spawn(self.services.ingress.clone().run());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
-        base.spawn(jobs::run(self.context(base.clone())));
+        base.spawn(tasks::run(self.services.clone()));
         base.spawn(registry::run(self.context(base.clone())));
         base.spawn(upgrades::run(self.context(base.clone())));
         base.spawn(volumes::run(self.context(base.clone())));

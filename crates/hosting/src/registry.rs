@@ -1,11 +1,56 @@
-//! registry.
+//! The built-in OCI registry: the distribution API at /v2/, `/api/v1/images`, and garbage collection.
+//! Layers are files in the blob store; manifests and tags are rows.
 
-use utoipa_axum::router::OpenApiRouter;
+mod auth;
+mod blobs;
+mod distribution;
+mod error;
+mod manifests;
+mod routes;
+
+use std::time::Duration;
+
+use server_base::clock;
+use store::hosting::registry::{Garbage, Keep};
+use store::{AuditEntry, StoreError};
+
+pub(crate) use blobs::Uploads;
+pub use distribution::registry_endpoint;
+pub(crate) use routes::router;
 
 use crate::Context;
 
-pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new()
+/// How long an image or layer is kept before something must refer to it.
+const GRACE: Duration = Duration::from_hours(24);
+
+/// The registry's host and port.
+pub(crate) fn address(context: &Context) -> &str {
+    let url = &context.about.public_url;
+    let rest = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
+    rest.split('/').next().unwrap_or(rest)
 }
 
-pub(crate) async fn run(_context: Context) {}
+/// Collects garbage every hour. The first run waits too, so that a restored server can be inspected first.
+pub(crate) async fn run(context: Context) {
+    loop {
+        tokio::time::sleep(Duration::from_hours(1)).await;
+        context.uploads.expire();
+        let keep = Keep { since: clock::now().before(GRACE), releases: None };
+        let entry = AuditEntry::of_system(clock::now(), "image.prune", "images");
+        if let Err(error) = collect(&context, keep, Some(entry)).await {
+            tracing::warn!(%error, "cannot collect registry garbage");
+        }
+    }
+}
+
+/// Finds the garbage, and with an audit entry deletes it.
+async fn collect(context: &Context, keep: Keep, entry: Option<AuditEntry>) -> Result<Garbage, StoreError> {
+    let mut garbage = context.store.registry_catalog().await?.garbage(keep);
+    if let Some(entry) = entry {
+        if garbage != Garbage::default() {
+            garbage = context.store.prune_registry(keep, entry).await?;
+        }
+        context.blobs.collect_garbage(&context.store).await;
+    }
+    Ok(garbage)
+}

@@ -1,11 +1,190 @@
-//! volumes.
+//! Volume backups and restores. A host streams a volume to the server, which encrypts it into a local file, uploads
+//! that to the target and reads it back. A restore fills new volumes and then switches services to them.
+//!
+//! Reading order: [`records`], [`backup`], [`transfer`], [`target`], [`restore`], [`schedule`], [`retention`].
 
-use utoipa_axum::router::OpenApiRouter;
+#![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
+
+mod backup;
+mod records;
+mod restore;
+mod retention;
+mod routes;
+mod schedule;
+mod target;
+mod transfer;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use age::secrecy::ExposeSecret;
+use age::x25519::Identity;
+use host_proto::id::{HostId, TaskId};
+use host_proto::task::{JOBS, Job, Outcome, Work};
+use model::hosting::{ProjectWorld, Task};
+use scheduler::Presence;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::StoreError;
+use store::hosting::backups::Filter;
+use store::hosting::tasks::TaskWrite;
+use tokio::sync::{Mutex, Notify};
+use tokio::task::{AbortHandle, JoinSet};
+
+use records::{BackupRecord, BackupState, RestoreRecord};
+pub(crate) use routes::router;
+pub use transfer::backup_endpoint;
 
 use crate::Context;
 
-pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new()
+/// Where backups are, relative to the data directory.
+const DIRECTORY: &str = "volume-backups";
+/// The name of the sealed age identity.
+const KEY: &str = "backup/age-identity";
+/// How long a host may take for a backup or restore.
+const TIMEOUT: Duration = Duration::from_hours(24);
+const POLL_BUSY: Duration = Duration::from_millis(500);
+const POLL_IDLE: Duration = Duration::from_secs(5);
+
+/// The backup state of one server process.
+#[derive(Debug)]
+pub(crate) struct Backups {
+    directory: PathBuf,
+    /// Held from checking a change against other records until it is written.
+    changes: Mutex<()>,
+    creating_key: Mutex<()>,
+    wake: Notify,
 }
 
-pub(crate) async fn run(_context: Context) {}
+impl Backups {
+    /// Discards what a crash left of incoming backups. The caller must own the data directory.
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        let directory = data_dir.join(DIRECTORY);
+        let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
+        Self { directory, changes: Mutex::default(), creating_key: Mutex::default(), wake: Notify::new() }
+    }
+}
+
+/// Starts scheduled backups, and advances backups and restores.
+pub(crate) async fn run(context: Context) {
+    let mut transfers = Transfers::default();
+    loop {
+        let busy = advance(&context, &mut transfers).await.unwrap_or_else(|error| {
+            tracing::warn!("cannot advance backups: {}", error.detail());
+            false
+        });
+        let _ =
+            tokio::time::timeout(if busy { POLL_BUSY } else { POLL_IDLE }, context.backups.wake.notified())
+                .await;
+    }
+}
+
+/// Uploads and deletions in progress, by backup.
+#[derive(Default)]
+struct Transfers {
+    tasks: JoinSet<()>,
+    running: BTreeMap<String, (BackupState, AbortHandle)>,
+}
+
+impl Transfers {
+    const MAX: usize = 4;
+
+    /// Starts what a backup's state calls for. A deletion first ends the upload.
+    fn ensure(&mut self, context: &Context, backup: BackupRecord) {
+        while self.tasks.try_join_next().is_some() {}
+        self.running.retain(|_, (_, task)| !task.is_finished());
+        match self.running.get(&backup.id) {
+            Some((BackupState::Uploading, task)) if backup.state == BackupState::Deleting => task.abort(),
+            None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX => {
+                let (id, state) = (backup.id.clone(), backup.state);
+                self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether anything is in progress.
+async fn advance(context: &Context, transfers: &mut Transfers) -> Result<bool, ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let busy = !backups.is_empty() || !restores.is_empty();
+    for backup in backups {
+        match backup.state {
+            BackupState::Running => backup::await_host(context, &backup).await?,
+            _ => transfers.ensure(context, backup),
+        }
+    }
+    for restore in restores {
+        restore::advance(context, restore).await?;
+    }
+    schedule::start_due(context).await?;
+    Ok(busy)
+}
+
+/// The age identity of this server, which is created on first use.
+async fn identity(context: &Context) -> Result<Identity, ApiError> {
+    let _once = context.backups.creating_key.lock().await;
+    if let Some(sealed) = context.store.secret(KEY).await? {
+        let text = context.sealer.open(KEY, &sealed).map_err(|error| ApiError::internal(&error))?;
+        return String::from_utf8_lossy(&text).parse().map_err(|_| StoreError::Corrupt("backup key").into());
+    }
+    let identity = Identity::generate();
+    let sealed = context.sealer.seal(KEY, identity.to_string().expose_secret().as_bytes());
+    context.store.put_secret(KEY, sealed.map_err(|error| ApiError::internal(&error))?, clock::now()).await?;
+    Ok(identity)
+}
+
+/// The writes that hand a job to a host.
+fn launch(context: &Context, mut task: Task, host: &HostId, work: Work) -> Result<Vec<TaskWrite>, ApiError> {
+    let timeout_ms = TIMEOUT.as_secs() * 1000;
+    (task.host_id, task.details.timeout_ms) = (Some(host.clone()), timeout_ms);
+    let start = context
+        .services
+        .start_task(&task.id, &Job { id: task.id.clone(), log_offset: 0, timeout_ms, work })?;
+    Ok(vec![TaskWrite::Create(Box::new(task)), start])
+}
+
+/// The name of a host, if it can take a job now.
+async fn require_host(context: &Context, id: &HostId) -> Result<String, ApiError> {
+    let name = context.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?.name;
+    match context.services.live.presence(id) {
+        _ if context.services.live.supports(id, JOBS) => Ok(name),
+        Presence::Online => Err(ApiError::conflict(format!(
+            "host {name} is reconnecting, or its agent is too old; see muster hosts upgrade"
+        ))),
+        _ => Err(ApiError::conflict(format!("host {name} is offline"))),
+    }
+}
+
+/// How a task ended, if it has.
+async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Outcome>, StoreError> {
+    Ok(context
+        .store
+        .task(id.clone())
+        .await?
+        .map_or_else(|| Some(Outcome::failed("its task has expired")), |it| it.outcome))
+}
+
+/// Why a task did not succeed.
+fn failure(outcome: Outcome) -> Option<String> {
+    let failed = outcome.status != host_proto::task::Status::Succeeded;
+    failed.then(|| outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
+}
+
+async fn project(context: &Context, name: &str) -> Result<ProjectWorld, ApiError> {
+    let world = context.store.project(name).await?;
+    world.ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
+}
+
+/// Tells consoles, the task dispatcher and the background task.
+fn changed(context: &Context, project: &str) {
+    context.services.tasks.changed.send_replace(());
+    context.hub.projects_changed([project.to_owned()]);
+    context.backups.wake.notify_one();
+}
+
+fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
+    ApiError::unprocessable(Some(field.to_owned()), detail)
+}

@@ -43,7 +43,8 @@ pub(crate) fn unrecorded(world: &ProjectWorld, service: &Service, replica: &Repl
     });
     let is_recorded = |spec: &VolumeSpec| {
         let mut here = world.volumes.iter().filter(|it| it.host_id == replica.host_id);
-        here.any(|it| it.spec == *spec || (it.spec.name == spec.name && !it.doomed))
+        // A restore renames the volume that a replica on its way out still reports.
+        here.any(|it| it.spec.engine_name == spec.engine_name || (it.spec.name == spec.name && !it.doomed))
     };
     specs.filter(|spec| !is_recorded(spec)).collect()
 }

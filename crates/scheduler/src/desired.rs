@@ -110,10 +110,11 @@ fn add_project(
     removals: &mut Removals,
 ) {
     let here: Vec<_> = project.replicas.iter().filter(|it| it.host_id == world.host.id).collect();
-    removals.replicas += small(here.iter().filter(|it| it.phase == Phase::Removing).count());
+    let containers = || project.containers().filter(|it| it.host_id == world.host.id);
+    removals.replicas += small(containers().filter(|it| it.phase == Phase::Removing).count());
     let running: Vec<_> = here.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
     let used: BTreeSet<&NetworkId> =
-        here.iter().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
+        containers().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
     for place in project.networks.iter().filter(|it| it.host_id == world.host.id) {
         if used.contains(&place.id) {
             state.networks.push(network(project, place));
@@ -133,6 +134,11 @@ fn add_project(
         {
             built.spec.desired = DesiredRun::Stopped;
         }
+        state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
+        state.replicas.push(built.spec);
+    }
+    let jobs = project.jobs.iter().filter(|it| it.replica.host_id == world.host.id && it.replica.stays());
+    for built in jobs.filter_map(|it| replicas::job(project, it, world.host)) {
         state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
         state.replicas.push(built.spec);
     }
@@ -197,10 +203,7 @@ pub fn closed_of(state: &DesiredState) -> Closed {
 fn volume(project: &ProjectWorld, place: &VolumePlace) -> Volume {
     Volume {
         id: place.id.clone(),
-        name: match &place.spec.engine_name {
-            Some((_, name)) => name.clone(),
-            None => volume_name(&project.project.name, &place.spec.name, &place.id),
-        },
+        name: engine_volume_name(project, place),
         origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
         uploads: uploads::of(project, place),
         driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
@@ -208,6 +211,14 @@ fn volume(project: &ProjectWorld, place: &VolumePlace) -> Volume {
         state: if place.doomed { VolumeState::Delete } else { VolumeState::Present },
         delete_confirmation: place.doomed.then(|| place.id.to_string()),
         owner_service_id: None,
+    }
+}
+
+/// The name that a volume has in the engine.
+pub fn engine_volume_name(project: &ProjectWorld, place: &VolumePlace) -> String {
+    match &place.spec.engine_name {
+        Some((_, name)) => name.clone(),
+        None => volume_name(&project.project.name, &place.spec.name, &place.id),
     }
 }
 

@@ -150,7 +150,7 @@ fn volumes_on<'a>(world: &'a ProjectWorld, host: &HostId) -> impl Iterator<Item 
     world.volumes.iter().filter(move |it| it.host_id == *host && it.spec.name != bind::UPLOAD_VOLUME)
 }
 
-fn uses(world: &ProjectWorld, replica: &Replica, volume: &str) -> bool {
+pub(crate) fn uses(world: &ProjectWorld, replica: &Replica, volume: &str) -> bool {
     let mounts = world.release_of(replica).is_some_and(|it| it.spec.shared.volume(volume).is_some());
     mounts
         || world

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+mod jobs;
 mod mesh;
+mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -90,6 +92,7 @@ impl Fleet {
             services: vec![service],
             releases: [(release.id.clone(), release)].into(),
             replicas: Vec::new(),
+            jobs: Vec::new(),
             networks: Vec::new(),
             volumes: Vec::new(),
             deployment: None,
@@ -156,6 +159,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         },
         host_access: false,
         image_pins: Default::default(),
+        jobs: Default::default(),
         domains: Vec::new(),
         one_shot: false,
     };

@@ -30,3 +30,36 @@ CREATE TABLE registry_tag (
 );
 
 CREATE INDEX registry_tag_by_digest ON registry_tag (repository, digest);
+
+-- JSON documents; see hosting/backups.rs. Backups outlive their project and host, so there are no foreign keys.
+CREATE TABLE volume_backup (
+    id       TEXT    PRIMARY KEY,
+    project  TEXT    NOT NULL,
+    active   BOOLEAN NOT NULL,
+    document TEXT    NOT NULL
+);
+
+CREATE TABLE volume_restore (
+    id       TEXT    PRIMARY KEY,
+    project  TEXT    NOT NULL,
+    active   BOOLEAN NOT NULL,
+    document TEXT    NOT NULL
+);
+
+CREATE TABLE backup_schedule (
+    id       TEXT    PRIMARY KEY,
+    project  TEXT    NOT NULL,
+    active   BOOLEAN NOT NULL,
+    document TEXT    NOT NULL
+);
+
+CREATE TABLE backup_target (
+    id       TEXT    PRIMARY KEY,
+    project  TEXT    NOT NULL,
+    active   BOOLEAN NOT NULL,
+    document TEXT    NOT NULL
+);
+
+CREATE INDEX volume_backup_by_project ON volume_backup (project, id);
+CREATE INDEX volume_backup_active ON volume_backup (id) WHERE active;
+CREATE INDEX volume_restore_active ON volume_restore (id) WHERE active;

@@ -103,11 +103,7 @@ impl DatabaseCopy {
 
     /// The SHA-256 of every file in the blob store that the database refers to.
     pub fn file_blobs(&self) -> Result<std::collections::BTreeSet<String>, StoreError> {
-        const FIRST_SCHEMA: u32 = 9;
-        if self.schema() < FIRST_SCHEMA {
-            return Ok(Default::default());
-        }
-        crate::packages::file_blobs(&self.look()?).map_err(|error| error.of(&self.path))
+        crate::packages::file_blobs(&self.look()?, self.schema()).map_err(|error| error.of(&self.path))
     }
 
     /// Reads every page; what is wrong, in SQLite's words.

@@ -107,14 +107,22 @@ impl Store {
 
     /// The SHA-256 of every file in the blob store that something refers to.
     pub async fn file_blobs(&self) -> Result<BTreeSet<String>, StoreError> {
-        self.read(|reader| file_blobs(&reader.conn)).await
+        self.read(|reader| file_blobs(&reader.conn, u32::MAX)).await
     }
 }
 
 /// Backups and garbage collection both rely on this query, so every table that refers to file blobs belongs in it.
-pub(crate) fn file_blobs(conn: &Connection) -> Result<BTreeSet<String>, StoreError> {
-    let mut statement = conn.prepare("SELECT sha256 FROM package_file")?;
-    Ok(statement.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
+/// Each comes with its first schema, because a backup may read an older database.
+pub(crate) fn file_blobs(conn: &Connection, schema: u32) -> Result<BTreeSet<String>, StoreError> {
+    const SOURCES: &[(u32, &str)] =
+        &[(9, "SELECT sha256 FROM package_file"), (16, "SELECT sha256 FROM agent_binary"), (15, "SELECT substr(digest, 8) FROM registry_blob")];
+    let mut all = BTreeSet::new();
+    for (_, sql) in SOURCES.iter().filter(|(first, _)| schema >= *first) {
+        for sha256 in conn.prepare(sql)?.query_map([], |row| row.get(0))? {
+            all.insert(sha256?);
+        }
+    }
+    Ok(all)
 }
 
 /// Finds or creates the revision of a file's version. The package's `version` counter numbers its revisions, so the

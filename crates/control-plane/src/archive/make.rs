@@ -37,8 +37,15 @@ pub fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<Made, ArchiveEr
         return Err(ArchiveError::Exists(to.to_owned()));
     }
     let (copy_path, part) = (beside(to, ".copy"), beside(to, ".part"));
-    let _ = fs::remove_file(&copy_path);
-    let made = make(data_dir, &copy_path, &part, build);
+    let attempt = || {
+        let _ = fs::remove_file(&copy_path);
+        make(data_dir, &copy_path, &part, build)
+    };
+    // Garbage collection may delete a blob after the database was copied. A newer copy does not refer to it.
+    let made = attempt().or_else(|error| match &error {
+        ArchiveError::File { source, .. } if source.kind() == io::ErrorKind::NotFound => attempt(),
+        _ => Err(error),
+    });
     let _ = fs::remove_file(&copy_path);
     let made = made.and_then(|made| {
         // Unlike a rename, a link never takes the place of a file that came meanwhile.
@@ -70,7 +77,7 @@ fn make(data_dir: &Path, copy_path: &Path, part: &Path, build: &str) -> Result<M
         let entry = describe(name, path).map_err(at("read", path))?;
         if !FILES.contains(name) && !entry.is_blob() {
             return Err(at("back up", path)(io::Error::other(
-                "the file is corrupt; upload its package again",
+                "the file is corrupt; upload its package or push its image again",
             )));
         }
         files.push(entry);

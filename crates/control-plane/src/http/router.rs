@@ -51,6 +51,8 @@ pub(crate) fn router(context: Context) -> Router {
     let lines = NotForContentType::const_new("application/x-ndjson");
     let worth_it = DefaultPredicate::new().and(NotForContentType::SSE).and(lines);
     let (api, document) = api(&context);
+    // Layers and backups are compressed already.
+    let bulk = hosting::registry_endpoint().merge(hosting::backup_endpoint());
     api.layer(middleware::from_fn_with_state(context.base.clone(), idempotency::once))
         .layer(middleware::from_fn(preconditions::gate))
         .layer(Extension(preconditions::Versioned::of(&document)))
@@ -62,6 +64,7 @@ pub(crate) fn router(context: Context) -> Router {
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(console::serve)
         .layer(CompressionLayer::new().compress_when(worth_it))
+        .merge(bulk.with_state(context.hosting.context(context.base.clone())))
         .layer(middleware::from_fn(headers::secure))
         .with_state(context)
 }
@@ -71,8 +74,8 @@ async fn method_not_allowed() -> ApiError {
 }
 
 async fn in_time(request: Request, next: Next) -> Response {
-    // A package upload takes as long as it needs; the blob store ends one that stalls.
-    if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/packages/") {
+    // A file upload takes as long as it needs; the blob store ends one that stalls.
+    if request.method() == axum::http::Method::PUT && ["/packages/", "/agent-binaries/"].iter().any(|it| request.uri().path().starts_with(it)) {
         return next.run(request).await;
     }
     match tokio::time::timeout(TIMEOUT, next.run(request)).await {

@@ -30,7 +30,8 @@ impl Principal {
             let host = link.map(|it| it.host).filter(|it| it.id == id).ok_or_else(Error::unauthorized)?;
             return Ok(Self::Host(Box::new(host)));
         }
-        let bearer = HeaderValue::try_from(format!("Bearer {password}")).map_err(|_| Error::unauthorized())?;
+        let bearer =
+            HeaderValue::try_from(format!("Bearer {password}")).map_err(|_| Error::unauthorized())?;
         parts.headers.insert(header::AUTHORIZATION, bearer);
         parts.headers.remove(header::COOKIE);
         match Caller::from_request_parts(parts, context).await {

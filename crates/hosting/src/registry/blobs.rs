@@ -111,7 +111,9 @@ pub(super) async fn resume(
     match (request.method().clone(), expected) {
         (Method::DELETE, _) => Ok(StatusCode::NO_CONTENT.into_response()),
         (Method::GET | Method::HEAD, _) => park(StatusCode::NO_CONTENT, upload),
-        _ if start.is_some_and(|it| it != Some(upload.size())) => park(StatusCode::RANGE_NOT_SATISFIABLE, upload),
+        _ if start.is_some_and(|it| it != Some(upload.size())) => {
+            park(StatusCode::RANGE_NOT_SATISFIABLE, upload)
+        }
         (_, Some(expected)) => finish(context, name, expected, upload, request).await,
         (_, None) => park(StatusCode::ACCEPTED, upload.append(request, MAX_LAYER).await?),
     }

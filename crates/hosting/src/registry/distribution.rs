@@ -96,7 +96,8 @@ fn is_repository(name: &str) -> bool {
 /// Checks a digest.
 pub(super) fn digest(text: &str) -> Result<&str, Error> {
     let valid = text.strip_prefix("sha256:").is_some_and(is_digest);
-    let invalid = || Error::invalid("DIGEST_INVALID", "a digest is sha256: and 64 lowercase hexadecimal digits");
+    let invalid =
+        || Error::invalid("DIGEST_INVALID", "a digest is sha256: and 64 lowercase hexadecimal digits");
     valid.then_some(text).ok_or_else(invalid)
 }
 

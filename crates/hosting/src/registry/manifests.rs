@@ -54,7 +54,8 @@ pub(super) async fn put(
 ) -> Result<Response, Error> {
     let invalid = |message: &str| Error::invalid("MANIFEST_INVALID", message);
     let (parts, body) = request.into_parts();
-    let content = axum::body::to_bytes(body, MAX_MANIFEST).await.map_err(|_| ApiError::too_large(MAX_MANIFEST))?;
+    let content =
+        axum::body::to_bytes(body, MAX_MANIFEST).await.map_err(|_| ApiError::too_large(MAX_MANIFEST))?;
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&content)));
     let tag = (!reference.contains(':')).then(|| reference.to_owned());
     if tag.is_none() && reference != digest {

@@ -29,10 +29,15 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     responses((status = OK, description = "The images.", body = ImageList)))]
 async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ImageList>, ApiError> {
     let catalog = context.store.registry_catalog().await?;
-    let children: BTreeSet<_> =
-        catalog.manifests.iter().flat_map(|((name, _), it)| it.children.iter().map(move |child| (name, child))).collect();
+    let children: BTreeSet<_> = catalog
+        .manifests
+        .iter()
+        .flat_map(|((name, _), it)| it.children.iter().map(move |child| (name, child)))
+        .collect();
     let mut shown: Vec<_> = catalog.manifests.iter().collect();
-    shown.retain(|((name, digest), it)| !it.tags.is_empty() || !it.releases.is_empty() || !children.contains(&(name, digest)));
+    shown.retain(|((name, digest), it)| {
+        !it.tags.is_empty() || !it.releases.is_empty() || !children.contains(&(name, digest))
+    });
     shown.sort_by_key(|((name, _), it)| (name, -it.pushed_at));
     let items = shown.into_iter().map(|(key, it)| Image {
         repository: key.0.clone(),
@@ -54,15 +59,32 @@ async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ImageLis
 #[utoipa::path(delete, path = "/images", operation_id = "delete_image", tag = "services",
     params(("reference" = String, Query, description = "`REPOSITORY:TAG` or `REPOSITORY@DIGEST`.")),
     responses((status = NO_CONTENT, description = "Deleted. Garbage collection frees the layers.")))]
-async fn delete(State(context): State<Context>, caller: Caller, query: Parameters) -> Result<StatusCode, ApiError> {
+async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    query: Parameters,
+) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let image = query.only(&["reference"])?.get("reference").and_then(super::distribution::parse);
-    let image = image.ok_or_else(|| ApiError::parameter("reference", "name an image as REPOSITORY:TAG or REPOSITORY@DIGEST"))?;
-    delete_reference(&context, &caller, image.repository(), image.digest().or(image.tag()).unwrap_or_default()).await?;
+    let image = image.ok_or_else(|| {
+        ApiError::parameter("reference", "name an image as REPOSITORY:TAG or REPOSITORY@DIGEST")
+    })?;
+    delete_reference(
+        &context,
+        &caller,
+        image.repository(),
+        image.digest().or(image.tag()).unwrap_or_default(),
+    )
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn delete_reference(context: &Context, caller: &Caller, name: &str, reference: &str) -> Result<(), ApiError> {
+pub(super) async fn delete_reference(
+    context: &Context,
+    caller: &Caller,
+    name: &str,
+    reference: &str,
+) -> Result<(), ApiError> {
     let image = joined(name, reference);
     let entry = caller.entry("image.delete", format!("image/{image}"));
     match context.store.delete_image(name.to_owned(), reference.to_owned(), entry).await {
@@ -80,7 +102,11 @@ pub(super) async fn delete_reference(context: &Context, caller: &Caller, name: &
 #[utoipa::path(post, path = "/images/prune", operation_id = "prune_images", tag = "services",
     request_body = PruneImages,
     responses((status = OK, description = "What was deleted.", body = PrunedImages)))]
-async fn prune(State(context): State<Context>, caller: Caller, Body(request): Body<PruneImages>) -> Result<Json<PrunedImages>, ApiError> {
+async fn prune(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(request): Body<PruneImages>,
+) -> Result<Json<PrunedImages>, ApiError> {
     caller.require(Role::Admin)?;
     let grace = request.older_than_seconds.map_or(super::GRACE, Duration::from_secs);
     let keep = Keep { since: clock::now().before(grace), releases: request.keep_releases };

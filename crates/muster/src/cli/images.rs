@@ -1,6 +1,48 @@
-//! Flags.
+//! The command line of `muster images`.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 
+use super::{Connection, Consent, Output};
+
+/// `muster images`.
 #[derive(Debug, Args)]
-pub(crate) struct ImagesArgs {}
+pub(crate) struct ImagesArgs {
+    #[command(subcommand)]
+    pub(crate) verb: ImagesVerb,
+}
+
+/// What to do with images.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ImagesVerb {
+    /// List images and the releases that use them
+    List {
+        /// Only this repository, such as shop/web
+        repository: Option<String>,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Delete a tag or an image that no release needs
+    Rm {
+        /// REPOSITORY:TAG or REPOSITORY@DIGEST
+        image: String,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Delete the images and layers that no release or pushed tag needs
+    Prune {
+        /// Keep anything pushed more recently than this; a short time can fail a push in progress
+        #[arg(long, value_name = "DURATION", default_value = "24h")]
+        older_than: String,
+        /// Keep the images of only the last N releases of each service, and of those that run [default: all]
+        #[arg(long, value_name = "N")]
+        keep_releases: Option<u32>,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
+}

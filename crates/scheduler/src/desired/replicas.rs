@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host_proto::desired as wire;
 use host_proto::id::{FileId, VolumeId};
 use host_proto::secret::Secret;
-use model::hosting::{FileKind, Host, Phase, ProjectWorld, Release, Replica, Service};
+use model::hosting::{FileKind, Host, JobContainer, Phase, ProjectWorld, Release, Replica, Service};
 use model::service::{Check, FileAccess, HostAddress, MountSource, Order, Pull, Restart, Scale, ServiceSpec};
 
 use crate::hash::spec_hash;
@@ -102,6 +102,26 @@ pub(super) fn replica(
         join(project, host, name, &mut spec);
     }
     Built { spec, files }
+}
+
+/// The container of a job run. It has a service id of its own, so that hosts never take it for a replica, and none of
+/// the labels by which proxies find replicas.
+pub(super) fn job(project: &ProjectWorld, job: &JobContainer, host: &Host) -> Option<Built> {
+    let service = project.service_of(&job.replica)?;
+    let mut built = replica(project, service, project.release_of(&job.replica)?, &job.replica, host);
+    let spec = &mut built.spec;
+    spec.service_id = format!("{}-jobs", service.id).parse().ok()?;
+    spec.name = format!("{}-{}-job-{}", spec.project, spec.service, super::tail(job.task_id.as_str()));
+    spec.command = job.command.clone().or(spec.command.take());
+    (spec.desired, spec.kind) = (wire::DesiredRun::Job, wire::Kind::Service);
+    spec.restart = restart(Restart::Never);
+    spec.health = wire::Health { check: wire::HealthCheck::Disabled, ..wire::Health::default() };
+    spec.labels.clear();
+    spec.inherited_volumes.clear();
+    spec.engine.host_config.remove("LogConfig");
+    // A replaced namespace owner must not recreate the container.
+    spec.spec_hash = spec_hash(job.task_id.as_str(), []);
+    Some(built)
 }
 
 /// Joins the namespaces of the newest replica of a service. Its id is part of the hash, so the container is recreated

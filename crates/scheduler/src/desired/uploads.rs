@@ -18,7 +18,7 @@ pub(super) fn subpath(container: &ContainerSpec, mount: &Mount) -> Option<String
 /// The relative bind mounts in a volume. The newest replica decides the content of a writable path, so removing the
 /// replica of a failed update restores the previous files.
 pub(super) fn of(project: &ProjectWorld, place: &VolumePlace) -> Vec<Upload> {
-    let here = project.replicas.iter().filter(|it| it.host_id == place.host_id);
+    let here = project.containers().filter(|it| it.host_id == place.host_id);
     let mut here: Vec<_> =
         here.filter(|it| it.phase != Phase::Removing || place.spec.name == bind::UPLOAD_VOLUME).collect();
     here.sort_by_key(|it| (it.created_at, &it.id));

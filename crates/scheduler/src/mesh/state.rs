@@ -89,7 +89,7 @@ impl Topology {
     }
 
     fn aliases(&self, host: &HostId, projects: &[&ProjectWorld]) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
-        let replicas = projects.iter().flat_map(|it| &it.replicas).filter(|it| it.host_id == *host);
+        let replicas = projects.iter().flat_map(|it| it.containers()).filter(|it| it.host_id == *host);
         let pairs = replicas.flat_map(|it| &it.addresses).filter_map(|it| Some((it.ip, self.mesh_ip(it)?)));
         pairs.filter(|(local, alias)| local != alias).collect()
     }

@@ -95,6 +95,7 @@ impl Sim {
             services: Vec::new(),
             releases: BTreeMap::new(),
             replicas: Vec::new(),
+            jobs: Vec::new(),
             networks: vec![NetworkPlace {
                 id: NetworkId::generate(1, [1; 10]),
                 project_id,

@@ -17,6 +17,7 @@ pub(crate) fn spec(image: &str) -> Wish {
         shared: Shared { networks: vec![network(false)], volumes: Vec::new() },
         host_access: false,
         image_pins: Default::default(),
+        jobs: Default::default(),
         domains: Vec::new(),
         one_shot: false,
     })

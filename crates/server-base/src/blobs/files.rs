@@ -47,6 +47,55 @@ pub struct Upload {
     pub size: u64,
 }
 
+/// An upload in progress. It holds no file descriptor between requests. Dropping it deletes the file.
+#[derive(Debug)]
+pub struct PartialUpload {
+    path: TempPath,
+    digest: Sha256,
+    size: u64,
+}
+
+impl PartialUpload {
+    /// Bytes received.
+    pub const fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// Appends a request body, up to a total of `limit` bytes.
+    pub async fn append(mut self, request: Request, limit: u64) -> Result<Self, ApiError> {
+        let too_large = || ApiError::too_large(usize::try_from(limit).unwrap_or(usize::MAX));
+        let declared = request
+            .headers()
+            .get(header::CONTENT_LENGTH)
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        if declared.is_some_and(|length| length.saturating_add(self.size) > limit) {
+            return Err(too_large());
+        }
+        let file = fs::File::options().append(true).open(&self.path).await.map_err(disk_error)?;
+        let mut file = BufWriter::with_capacity(256 * 1024, file);
+        let mut chunks = request.into_body().into_data_stream();
+        let stalled = |_| ApiError::malformed("the upload stalled for 60 s; nothing was stored");
+        while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(stalled)? {
+            let chunk =
+                chunk.map_err(|error| ApiError::malformed(format!("the upload was interrupted: {error}")))?;
+            self.size += chunk.len() as u64;
+            if self.size > limit {
+                return Err(too_large());
+            }
+            self.digest.update(&chunk);
+            file.write_all(&chunk).await.map_err(disk_error)?;
+        }
+        file.flush().await.map_err(disk_error)?;
+        Ok(self)
+    }
+
+    /// Writes the file to disk.
+    pub async fn finish(self) -> Result<Upload, ApiError> {
+        fs::File::open(&self.path).await.map_err(disk_error)?.sync_all().await.map_err(disk_error)?;
+        Ok(Upload { path: self.path, sha256: hex::encode(self.digest.finalize()), size: self.size })
+    }
+}
+
 impl FileBlobs {
     /// Opens the store and discards uploads that a crash interrupted. The caller must own the data directory.
     pub fn open(data_dir: &Path) -> Self {
@@ -60,33 +109,15 @@ impl FileBlobs {
 
     /// Streams a request body of at most `limit` bytes to disk.
     pub async fn receive(&self, request: Request, limit: u64) -> Result<Upload, ApiError> {
-        let too_large = || ApiError::too_large(usize::try_from(limit).unwrap_or(usize::MAX));
-        let declared = request
-            .headers()
-            .get(header::CONTENT_LENGTH)
-            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-        if declared.is_some_and(|length| length > limit) {
-            return Err(too_large());
-        }
+        self.begin().await?.append(request, limit).await?.finish().await
+    }
+
+    /// Starts an upload that can span several requests.
+    pub async fn begin(&self) -> Result<PartialUpload, ApiError> {
         let uploads = self.data_dir.join(UPLOADS);
         fs::create_dir_all(&uploads).await.map_err(disk_error)?;
-        let (file, path) = NamedTempFile::new_in(uploads).map_err(disk_error)?.into_parts();
-        let mut file = BufWriter::with_capacity(256 * 1024, fs::File::from_std(file));
-        let (mut chunks, mut digest, mut size) = (request.into_body().into_data_stream(), Sha256::new(), 0);
-        let stalled = |_| ApiError::malformed("the upload stalled for 60 s; nothing was stored");
-        while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(stalled)? {
-            let chunk =
-                chunk.map_err(|error| ApiError::malformed(format!("the upload was interrupted: {error}")))?;
-            size += chunk.len() as u64;
-            if size > limit {
-                return Err(too_large());
-            }
-            digest.update(&chunk);
-            file.write_all(&chunk).await.map_err(disk_error)?;
-        }
-        file.flush().await.map_err(disk_error)?;
-        file.get_ref().sync_all().await.map_err(disk_error)?;
-        Ok(Upload { path, sha256: hex::encode(digest.finalize()), size })
+        let path = NamedTempFile::new_in(uploads).map_err(disk_error)?.into_temp_path();
+        Ok(PartialUpload { path, digest: Sha256::new(), size: 0 })
     }
 
     /// Moves an upload into the store, durably. Hold the guard until the database refers to the blob.
@@ -114,13 +145,16 @@ impl FileBlobs {
             }
             io::Result::Ok(())
         };
-        if let Err(error) = collect.await {
+        if let Err(error) = collect.await
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(%error, "cannot delete unused blobs");
         }
     }
 }
 
-fn disk_error(error: io::Error) -> ApiError {
+/// The API's error for a failed write.
+pub fn disk_error(error: io::Error) -> ApiError {
     match error.kind() {
         io::ErrorKind::StorageFull => {
             ApiError::unavailable("the server's disk is full; nothing was stored", STALL)

@@ -82,7 +82,10 @@ pub(super) async fn join(
                     listen_port: host_proto::mesh::PORT,
                     mtu_max: 1420,
                 },
-                registry: RegistryAddress::default(),
+                registry: RegistryAddress {
+                    address: Some(crate::registry::address(&context).to_owned()),
+                    ca_pem: context.about.authority_pem.clone(),
+                },
                 connect_url: connect_url(&context.about.public_url),
                 trust_anchors: anchors(&context),
             };

@@ -1,8 +1,92 @@
-//! Commands.
+//! `muster images`: the contents of the built-in registry.
 
-use crate::cli::Global;
+use api::Client;
+use api::registry::{Image, PruneImages};
+
+use super::{bytes, or_dash};
+use crate::cli::images::{ImagesArgs, ImagesVerb};
+use crate::cli::{Consent, Format, Global};
+use crate::command::consent::agree;
+use crate::command::rollout::duration;
+use crate::command::runtime;
+use crate::context::client;
 use crate::failure::Failure;
+use crate::output::{self, counted, safe};
 
-pub(crate) fn images(_args: crate::cli::images::ImagesArgs, _global: &Global) -> Result<(), Failure> {
+/// Lists, deletes and prunes images.
+pub(crate) fn images(args: ImagesArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            ImagesVerb::List { repository, output, connection } => {
+                list(&client(&connection, global)?, repository, output.format).await
+            }
+            ImagesVerb::Rm { image, consent, connection } => {
+                let (client, name) = (client(&connection, global)?, safe(&image));
+                if agree(consent, &format!("Delete {name} from the registry."))? {
+                    client.delete_image(&image).await?;
+                    output::line(&format!("image/{name} deleted"))?;
+                }
+                Ok(())
+            }
+            ImagesVerb::Prune { older_than, keep_releases, consent, connection } => {
+                let older_than_seconds = Some(duration("older-than", &older_than)?.as_secs());
+                let request = PruneImages { older_than_seconds, keep_releases, dry_run: true };
+                prune(&client(&connection, global)?, request, consent).await
+            }
+        }
+    })
+}
+
+async fn list(client: &Client, repository: Option<String>, format: Format) -> Result<(), Failure> {
+    let mut list = client.images().await?;
+    list.items.retain(|it| repository.as_ref().is_none_or(|name| *name == it.repository));
+    let table = || {
+        let address = safe(&list.address);
+        if list.items.is_empty() {
+            return format!("No images. Push one: docker push {address}/NAME:TAG");
+        }
+        let table = output::table(
+            &["repository", "tags", "digest", "size", "pushed", "releases"],
+            list.items.iter().map(row),
+        );
+        format!("{table}\n\n{} in use at {address}", bytes(list.size_bytes))
+    };
+    let names = || list.items.iter().map(|it| format!("{}@{}", it.repository, it.digest)).collect();
+    output::value(format, &list, table, names)
+}
+
+fn row(image: &Image) -> Vec<String> {
+    vec![
+        safe(&image.repository),
+        or_dash(Some(&image.tags.join(","))),
+        format!("{:.19}", safe(&image.digest)),
+        bytes(image.size_bytes),
+        safe(&image.pushed_at),
+        or_dash(Some(&image.releases.join(","))),
+    ]
+}
+
+async fn prune(client: &Client, request: PruneImages, consent: Consent) -> Result<(), Failure> {
+    let plan = client.prune_images(&request).await?;
+    if plan.manifests.is_empty() && plan.freed_bytes == 0 {
+        return output::line("Nothing to prune.");
+    }
+    let mut lines = vec![format!(
+        "Delete {} and free {}.",
+        counted(plan.manifests.len(), "manifest", "manifests"),
+        bytes(plan.freed_bytes)
+    )];
+    lines.extend(plan.manifests.iter().map(|it| format!("  {}", safe(it))));
+    if request.keep_releases.is_some() {
+        lines.push("A release whose image is deleted cannot be rolled back to.".to_owned());
+    }
+    if agree(consent, &lines.join("\n"))? {
+        let done = client.prune_images(&PruneImages { dry_run: false, ..request }).await?;
+        output::line(&format!(
+            "{} deleted, {} freed",
+            counted(done.manifests.len(), "manifest", "manifests"),
+            bytes(done.freed_bytes)
+        ))?;
+    }
     Ok(())
 }

@@ -70,7 +70,7 @@ pub struct Garbage {
 
 impl Catalog {
     /// The manifests and blobs that can be reached from `roots`.
-    fn reachable<'a>(&'a self, mut roots: Vec<ManifestKey>) -> (BTreeSet<ManifestKey>, BTreeSet<&'a str>) {
+    fn reachable(&self, mut roots: Vec<ManifestKey>) -> (BTreeSet<ManifestKey>, BTreeSet<&str>) {
         let (mut manifests, mut blobs) = (BTreeSet::new(), BTreeSet::new());
         while let Some(key) = roots.pop() {
             let Some(manifest) = self.manifests.get(&key).filter(|_| !manifests.contains(&key)) else {

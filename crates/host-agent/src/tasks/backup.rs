@@ -1,0 +1,136 @@
+//! Backup and restore jobs: streams a volume or a dump to the server, and back. Nothing is spooled on the host.
+
+mod archive;
+mod command;
+mod transfer;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use host_drivers::docker::Engine;
+use host_proto::task::backup::{Backup, Data, RestoreItem};
+use host_proto::task::{Outcome, Status};
+use tokio::io::DuplexStream;
+use tokio_util::io::SyncIoBridge;
+
+use super::Task;
+
+/// The buffer between the stages of a transfer.
+const PIPE: usize = 1 << 20;
+/// How long a restore waits for the reconciler to create its volume.
+const VOLUME_WAIT: Duration = Duration::from_secs(120);
+
+/// Takes a backup. The outcome has the digest of what the server received.
+pub(super) async fn backup(task: &Task, job: &Backup) -> Outcome {
+    once(task, async { send(task, job).await.map(Some) }).await
+}
+
+/// Restores backups one after the other, and verifies each one's digest.
+pub(super) async fn restore(task: &Task, items: &[RestoreItem]) -> Outcome {
+    once(task, async { fetch(task, items).await.map(|()| None) }).await
+}
+
+/// Half a stream cannot be continued, and a restore command must not run twice.
+async fn once(task: &Task, work: impl Future<Output = Result<Option<String>, String>>) -> Outcome {
+    if task.resumed {
+        return Outcome::new(Status::Lost, "the host agent restarted meanwhile; try again");
+    }
+    match task.bounded(work).await {
+        Ok(Ok(digest)) => Outcome { digest, ..Outcome::default() },
+        Ok(Err(error)) => Outcome::failed(error),
+        Err(outcome) => outcome,
+    }
+}
+
+async fn send(task: &Task, job: &Backup) -> Result<String, String> {
+    let (engine, identity) = (task.engine().await, &task.host.options.identity);
+    task.log.line(&format!("Sending backup {}", job.backup_id));
+    let (reader, writer) = tokio::io::duplex(PIPE);
+    let upload = transfer::upload(identity, &job.backup_id, reader);
+    match &job.source {
+        Data::Command { replica_id, command } => {
+            let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
+            let (digest, size) = both(upload, dump).await?;
+            (size > 0)
+                .then_some(digest)
+                .ok_or_else(|| "the dump command wrote nothing to standard output".into())
+        }
+        Data::Volume(name) => {
+            let (root, _) = engine.volume_directory(name).await.map_err(|it| it.text)?;
+            let stopped = match job.stop {
+                true => Some(engine.stop_volume_users(name).await.map_err(|it| it.text)?),
+                false => None,
+            };
+            let copy = async {
+                let packed = pack(root, writer).await;
+                let Some(stopped) = stopped else { return packed };
+                let restarted = engine.is_volume_in_use(name).await.map_err(|it| it.text);
+                stopped.resume().await;
+                if restarted? {
+                    return Err("a container started on the volume during the backup; try again".to_owned());
+                }
+                packed
+            };
+            Ok(both(upload, copy).await?.0)
+        }
+    }
+}
+
+/// Runs a transfer and the stage at its other end. If both fail, the transfer's error is the cause.
+async fn both<T>(
+    transfer: impl Future<Output = Result<T, String>>,
+    stage: impl Future<Output = Result<(), String>>,
+) -> Result<T, String> {
+    let (transferred, staged) = tokio::join!(transfer, stage);
+    transferred.and_then(|value| staged.map(|()| value))
+}
+
+async fn pack(root: PathBuf, writer: DuplexStream) -> Result<(), String> {
+    let mut out = io::BufWriter::with_capacity(PIPE / 4, SyncIoBridge::new(writer));
+    let packed =
+        tokio::task::spawn_blocking(move || archive::pack(&root, &mut out).and_then(|()| out.flush()));
+    packed.await.map_err(|it| it.to_string())?.map_err(|error| format!("cannot archive the volume: {error}"))
+}
+
+async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
+    let (engine, identity) = (task.engine().await, &task.host.options.identity);
+    for item in items {
+        task.log.line(&format!("Fetching backup {}", item.backup_id));
+        match &item.into {
+            None => transfer::download(identity, item, |_| Ok(())).await?,
+            Some(Data::Volume(name)) => {
+                let root = new_volume(&engine, name).await?;
+                transfer::download(identity, item, move |tar| archive::unpack(tar, &root)).await?;
+            }
+            Some(Data::Command { replica_id, command }) => {
+                let (reader, writer) = tokio::io::duplex(PIPE);
+                let mut stdin = SyncIoBridge::new(writer);
+                let download =
+                    transfer::download(identity, item, move |dump| match io::copy(dump, &mut stdin) {
+                        // The command has ended, and its exit code decides.
+                        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+                        copied => copied.map(drop),
+                    });
+                let load = command::run(task, replica_id, command, reader, tokio::io::sink());
+                both(download, load).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Waits for a volume of the desired state. A restore writes only into an empty volume of ours.
+async fn new_volume(engine: &Engine, name: &str) -> Result<PathBuf, String> {
+    let deadline = tokio::time::Instant::now() + VOLUME_WAIT;
+    loop {
+        match engine.volume_directory(name).await {
+            Ok((root, true)) if root.read_dir().is_ok_and(|mut it| it.next().is_none()) => return Ok(root),
+            Ok(_) => return Err(format!("volume {name} is not a new, empty volume")),
+            Err(error) if tokio::time::Instant::now() > deadline => {
+                return Err(format!("volume {name} was not created; see muster hosts show ({})", error.text));
+            }
+            Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! A volume as a GNU tar archive, with numeric owners, modes, times, links, FIFOs and holes. Sockets and devices are left out.
+//! Containers may change the volume meanwhile, so the walk goes through directory descriptors and follows no link.
+
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read, Seek, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use nix::fcntl::OFlag;
+use nix::unistd::{Whence, lseek};
+use tar::{Archive, Builder, EntryType, Header};
+
+/// Bounds the stack and the open descriptors.
+const MAX_DEPTH: usize = 256;
+
+struct Packer<W: Write> {
+    tar: Builder<W>,
+    /// The first path of each file that has several, by device and inode.
+    links: HashMap<(u64, u64), PathBuf>,
+}
+
+/// Writes the archive of a directory. An empty directory is an error: it is more likely a mistake than a backup.
+pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<()> {
+    if root.read_dir()?.next().is_none() {
+        return Err(io::Error::other("it is empty"));
+    }
+    let mut packer = Packer { tar: Builder::new(out), links: HashMap::new() };
+    packer.directory(&File::open(root)?, Path::new("."))?;
+    packer.tar.finish()
+}
+
+fn header(metadata: &Metadata) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_metadata(metadata);
+    header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
+    header
+}
+
+impl<W: Write> Packer<W> {
+    fn directory(&mut self, directory: &File, name: &Path) -> io::Result<()> {
+        if name.components().count() > MAX_DEPTH {
+            return Err(io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep")));
+        }
+        self.tar.append_data(&mut header(&directory.metadata()?), name, io::empty())?;
+        for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {
+            let entry = entry?;
+            let name = name.join(entry.file_name());
+            match self.entry(&entry.path(), &name) {
+                // Deleted since it was listed.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.raw_os_error().is_some() => {
+                    return Err(io::Error::other(format!("{}: {error}", name.display())));
+                }
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, path: &Path, name: &Path) -> io::Result<()> {
+        let listed = path.symlink_metadata()?;
+        if listed.is_symlink() {
+            return self.tar.append_link(&mut header(&listed), name, path.read_link()?);
+        } else if listed.file_type().is_fifo() {
+            return self.tar.append_data(&mut header(&listed), name, io::empty());
+        } else if !listed.is_dir() && !listed.is_file() {
+            return Ok(());
+        }
+        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+        let mut file = File::options().read(true).custom_flags(flags.bits()).open(path)?;
+        let metadata = file.metadata()?;
+        let (mut header, size) = (header(&metadata), metadata.len());
+        if metadata.is_dir() {
+            return self.directory(&file, name);
+        } else if !metadata.is_file() {
+            return Ok(());
+        }
+        if metadata.nlink() > 1 {
+            let first = self.links.entry((metadata.dev(), metadata.ino())).or_insert_with(|| name.to_owned());
+            if first != name {
+                header.set_entry_type(EntryType::Link);
+                header.set_size(0);
+                return self.tar.append_link(&mut header, name, first);
+            }
+        }
+        let has_holes = lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < size);
+        file.rewind()?;
+        if !has_holes {
+            // The content must have the header's size, even if the file grows or shrinks.
+            return self.tar.append_data(&mut header, name, file.chain(io::repeat(0)).take(size));
+        }
+        self.tar.append_file(name, &mut file)?;
+        match file.metadata()?.len() < size {
+            true => Err(io::Error::other(format!(
+                "{} shrank while it was read; use the stop mode",
+                name.display()
+            ))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Extracts an archive into an empty directory, which gets the owner and mode of the archive's root.
+pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
+    let mut archive = Archive::new(input);
+    archive.set_preserve_permissions(true);
+    archive.set_preserve_ownerships(true);
+    archive.set_overwrite(false);
+    let mut directories = Vec::new();
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let (header, name) = (entry.header().clone(), entry.path()?.into_owned());
+        let (kind, path) = (header.entry_type(), root.join(&name));
+        if kind.is_dir() && name == Path::new(".") {
+            entry.unpack(root)?;
+        } else if name.is_absolute() || !entry.unpack_in(root)? {
+            return Err(io::Error::other(format!("the path {} leaves the volume", name.display())));
+        }
+        if kind.is_dir() {
+            directories.push((path, header.mtime()?));
+        } else if kind.is_fifo() {
+            // The tar crate has extracted it as an empty file.
+            let made = path.symlink_metadata()?;
+            fs::remove_file(&path)?;
+            nix::unistd::mkfifo(&path, nix::sys::stat::Mode::empty())?;
+            std::os::unix::fs::lchown(&path, Some(made.uid()), Some(made.gid()))?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(made.mode()))?;
+        }
+    }
+    for (path, mtime) in directories {
+        let mtime = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(mtime));
+        File::open(path)?.set_modified(mtime.unwrap_or(SystemTime::UNIX_EPOCH))?;
+    }
+    Ok(nix::unistd::syncfs(File::open(root)?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    fn sh(directory: &Path, script: &str) -> String {
+        let output = Command::new("sh").args(["-ec", script]).current_dir(directory).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    #[test]
+    fn a_volume_is_restored_exactly_by_us_and_by_gnu_tar() {
+        let [source, ours, theirs] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let make = r#"long=$(printf %0120d 7); mkdir -p "a b/$long" empty; echo one > "a b/$long/$long"
+            ln "a b/$long/$long" hard; ln -s /etc/passwd outside; ln -s "a b/$long/$long" long; ln -s ./a//b/ odd
+            mkfifo -m 640 fifo; echo two > "$(printf 'caf\351\nx')"; touch zero; chmod 4751 hard; chmod 750 .
+            echo start > sparse; truncate -s 64M sparse; echo end >> sparse; truncate -s 8M hole
+            find . -exec touch -h -d @1700000000 {} +"#;
+        sh(source.path(), make);
+        let mut archive = tempfile::NamedTempFile::new().unwrap();
+        pack(source.path(), &mut archive).unwrap();
+        assert!(archive.as_file().metadata().unwrap().len() < 1 << 20);
+        unpack(archive.reopen().unwrap(), ours.path()).unwrap();
+        sh(theirs.path(), &format!("tar -xpf {}", archive.path().display()));
+        let list = r"find . -printf '%p %y %m %U:%G %n %l\n' | sort; find . ! -type p -printf '%Ts\n' | uniq
+            find . -type f -exec cksum {} + | sort; find . -size +1M -printf '%b\n' | awk '$1 > 2048'";
+        assert_eq!(sh(ours.path(), list), sh(source.path(), list));
+        assert_eq!(sh(theirs.path(), list), sh(source.path(), list));
+    }
+
+    #[test]
+    fn an_empty_volume_and_an_archive_that_leaves_the_volume_are_refused() {
+        let [volume, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        assert_eq!(pack(volume.path(), io::sink()).unwrap_err().to_string(), "it is empty");
+        let (mut tar, mut entry) = (Builder::new(Vec::new()), header(&volume.path().metadata().unwrap()));
+        entry.set_entry_type(EntryType::Symlink);
+        tar.append_link(&mut entry, "link", outside.path()).unwrap();
+        entry.set_entry_type(EntryType::Regular);
+        tar.append_data(&mut entry, "link/file", io::empty()).unwrap();
+        assert!(unpack(&tar.into_inner().unwrap()[..], volume.path()).is_err());
+        assert_eq!(outside.path().read_dir().unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,74 @@
+//! Runs a dump or restore command in a replica.
+
+use std::collections::BTreeMap;
+
+use futures_util::StreamExt;
+use host_drivers::docker::exec::Exec;
+use host_proto::Secret;
+use host_proto::id::ReplicaId;
+use host_proto::stream::{Channel, ExecOpen};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+
+use crate::tasks::Task;
+
+/// How much of the end of standard error goes into an error message.
+const STDERR_TAIL: usize = 600;
+
+/// Fails, with the end of the command's standard error, unless it exits with 0.
+pub(super) async fn run(
+    task: &Task,
+    replica: &ReplicaId,
+    command: &Secret,
+    mut stdin: impl AsyncRead + Unpin,
+    mut stdout: impl AsyncWrite + Unpin,
+) -> Result<(), String> {
+    let (engine, desired) = (task.engine().await, task.host.seen.borrow().desired.clone());
+    let spec = desired
+        .as_ref()
+        .and_then(|state| Some((state, state.replicas.iter().find(|it| it.replica_id == *replica)?)));
+    let reports = task.host.seen.borrow().replicas.clone().unwrap_or_default();
+    let container = reports.into_iter().find(|it| it.replica_id == *replica).and_then(|it| it.container_id);
+    let ((state, spec), container) = spec.zip(container).ok_or("the service's container is not running")?;
+    if !engine.permits_entry(state, spec) {
+        return Err("the service has host access, which this host denies".to_owned());
+    }
+    let open = ExecOpen {
+        stream_id: 0,
+        replica_id: replica.clone(),
+        command: ["/bin/sh", "-c", command.expose()].map(str::to_owned).into(),
+        tty: None,
+        env: BTreeMap::new(),
+        user: None,
+        workdir: None,
+    };
+    let Exec { mut input, mut output, process } =
+        engine.exec(&container, &open).await.map_err(|it| it.text)?;
+    let feed = async {
+        // A command that stops reading is judged by its exit code.
+        let _ = tokio::io::copy(&mut stdin, &mut input).await;
+        let _ = input.shutdown().await;
+        std::future::pending().await
+    };
+    let mut stderr = Vec::new();
+    let drain = async {
+        while let Some((channel, bytes)) = output.next().await {
+            if channel == Channel::Err {
+                task.log.write(&String::from_utf8_lossy(&bytes));
+                stderr.extend(bytes);
+                stderr.drain(..stderr.len().saturating_sub(STDERR_TAIL));
+            } else {
+                stdout.write_all(&bytes).await?;
+            }
+        }
+        stdout.shutdown().await
+    };
+    let drained: std::io::Result<()> = tokio::select! { never = feed => never, drained = drain => drained };
+    drained.map_err(|error| format!("cannot copy the command's output: {error}"))?;
+    match process.exit_code().await.map_err(|it| it.text)? {
+        0 => Ok(()),
+        code => Err(format!(
+            "the command exited with {code}: {}",
+            String::from_utf8_lossy(&stderr).trim().replace('\n', "; ")
+        )),
+    }
+}

@@ -1,0 +1,48 @@
+//! The requests of backup and restore jobs (REQ-2). The data travels over HTTPS, beside the WebSocket, as a zstd stream.
+//! The server encrypts and stores it, so hosts hold neither the key nor a target's credentials.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::ReplicaId;
+use crate::secret::Secret;
+
+/// A host sends a backup with PUT, and fetches one with GET, at this path followed by the backup's ID.
+pub const BACKUPS_PATH: &str = "/api/agent/v1/backups";
+
+/// Back up a volume. The result's digest is that of the zstd stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The backup's ID.
+    pub backup_id: String,
+    /// What to read.
+    pub source: Data,
+    /// Stop the volume's containers meanwhile.
+    #[serde(default)]
+    pub stop: bool,
+}
+
+/// Restore one backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreItem {
+    /// The backup's ID.
+    pub backup_id: String,
+    /// `sha256:…` of the zstd stream.
+    pub digest: String,
+    /// Where to write. Without it, the backup is only verified.
+    pub into: Option<Data>,
+}
+
+/// Where the data of a backup is on a host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Data {
+    /// The files of the volume with this name in the engine, as a tar archive.
+    Volume(String),
+    /// The standard output or input of a shell command.
+    Command {
+        /// Where it runs.
+        replica_id: ReplicaId,
+        /// The command.
+        command: Secret,
+    },
+}

@@ -1,0 +1,338 @@
+//! The life of a restore (R75): copy into new volumes, verify, switch, wait for the services, and load any dumps.
+//! Each step can be repeated after a server restart. Until the switch, a failure changes nothing that runs.
+
+use std::time::Duration;
+
+use api::volumes::NewRestore;
+use host_proto::Secret;
+use host_proto::id::VolumeId;
+use host_proto::task::Work;
+use host_proto::task::backup::{Data, RestoreItem};
+use model::UnixMillis;
+use model::hosting::{Phase, ProjectWorld, Replica, Task, TaskKind, VolumePlace};
+use scheduler::desired::engine_volume_name;
+use scheduler::restore::{RESTORING, Switch, staged, switch};
+use scheduler::{HostView, Presence};
+use serde_json::json;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::hosting::backups::Filter;
+use store::hosting::tasks::TaskWrite;
+use store::{AuditEntry, Expected, ProjectWrite, StoreError};
+
+use super::records::{BackupRecord, RestoreRecord, RestoreState, RestoreVolume};
+use super::{changed, invalid};
+use crate::Context;
+use crate::services::allocate::{random, unsigned};
+use crate::services::views::Wanted;
+
+const MAX_BACKUPS: usize = 32;
+/// How long services may take to be ready after the switch.
+const START_TIMEOUT: Duration = Duration::from_mins(15);
+
+/// Checks a request, chooses the host, and records the restore.
+pub(super) async fn start(
+    context: &Context,
+    request: NewRestore,
+    entry: AuditEntry,
+) -> Result<RestoreRecord, ApiError> {
+    let _changes = context.backups.changes.lock().await;
+    let (project, items) = items(context, &request).await?;
+    let world = super::project(context, &project).await?;
+    let active: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    if world.deployment.is_some() || active.iter().any(|it| it.project == world.project.name) {
+        return Err(ApiError::conflict(format!(
+            "{project} has a deployment or restore in progress; wait for it to end"
+        )));
+    }
+    if let Some((service, _)) =
+        items.iter().filter_map(|it| it.load.as_ref()).find(|it| world.service(&it.0).is_none())
+    {
+        return Err(ApiError::conflict(format!("{project} has no service {service} to load the dump")));
+    }
+    let hosts = all_hosts(context, &world).await?;
+    let (target, plan) = choose_host(&world, &hosts, &items, &request)?;
+    let restore = RestoreRecord {
+        id: crate::tasks::new_id()?.as_str().replace("tsk_", "rst_"),
+        project: world.project.name.clone(),
+        items,
+        services: plan.services.into_iter().collect(),
+        host_id: target.host.id.clone(),
+        host: super::require_host(context, &target.host.id).await?,
+        empty_volumes: request.empty_volumes,
+        state: if request.dry_run { RestoreState::Planned } else { RestoreState::Copying },
+        task: None,
+        since: entry.at.0,
+        error: None,
+        created_by: entry.actor.name.clone(),
+        created_at: entry.at.0,
+    };
+    if !request.dry_run {
+        let entry =
+            entry.about(format!("project/{}", restore.project)).with(None, Some(json!(restore.view())));
+        context.store.put_record(restore.clone(), Vec::new(), Some(entry), clock::now()).await?;
+        changed(context, &restore.project);
+    }
+    Ok(restore)
+}
+
+/// The project to restore into, and what to restore.
+async fn items(context: &Context, request: &NewRestore) -> Result<(String, Vec<RestoreVolume>), ApiError> {
+    if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
+        return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
+    }
+    request.restore_command.iter().try_for_each(|it| super::backup::check_command("restore_command", it))?;
+    let (mut project, mut items) = (None, Vec::<RestoreVolume>::new());
+    for id in &request.backups {
+        let backup: BackupRecord = super::routes::find(context, "backup", id).await?;
+        let Some(file) = backup.file.clone().filter(|_| backup.is_restorable()) else {
+            return Err(ApiError::conflict(format!(
+                "backup {id} cannot be restored: its state is {}",
+                backup.view().state
+            )));
+        };
+        if *project.get_or_insert_with(|| backup.project.clone()) != backup.project
+            || items.iter().any(|it| it.volume == backup.volume)
+        {
+            return Err(invalid("backups", "the backups must be of different volumes of one project"));
+        }
+        items.push(RestoreVolume {
+            backup: backup.id,
+            digest: file.content_digest,
+            volume: backup.volume,
+            volume_id: VolumeId::generate(unsigned(clock::now()), random()?),
+            load: backup.service.zip(request.restore_command.clone().or(backup.restore_command)),
+        });
+    }
+    Ok((request.project.clone().or(project).unwrap_or_default(), items))
+}
+
+async fn all_hosts(context: &Context, world: &ProjectWorld) -> Result<Vec<HostView>, StoreError> {
+    context.services.host_views(&Wanted::at_home(world, true).everywhere()).await
+}
+
+fn new_volumes(
+    world: &ProjectWorld,
+    items: &[RestoreVolume],
+    host: &host_proto::id::HostId,
+) -> Vec<VolumePlace> {
+    items
+        .iter()
+        .map(|it| staged(world, &it.volume, it.volume_id.clone(), host.clone(), clock::now()))
+        .collect()
+}
+
+/// The requested host; else the volume's, unless that is offline; else the least loaded one that can run the services.
+fn choose_host<'a>(
+    world: &ProjectWorld,
+    hosts: &'a [HostView],
+    items: &[RestoreVolume],
+    request: &NewRestore,
+) -> Result<(&'a HostView, Switch), ApiError> {
+    let is_home = |view: &HostView| {
+        world
+            .volumes
+            .iter()
+            .any(|it| it.host_id == view.host.id && items.iter().any(|item| item.volume == it.spec.name))
+    };
+    let mut candidates: Vec<_> = hosts.iter().collect();
+    match &request.host {
+        Some(name) => candidates.retain(|it| it.host.name == *name || it.host.id.as_str() == name),
+        None => candidates.retain(|it| it.presence != Presence::Gone),
+    }
+    if candidates.iter().any(|it| is_home(it)) {
+        candidates.retain(|it| is_home(it));
+    }
+    candidates.sort_by_key(|it| it.replicas);
+    let mut refusals = Vec::new();
+    for target in candidates {
+        match switch(world, hosts, target, &new_volumes(world, items, &target.host.id), request.empty_volumes)
+        {
+            Ok(plan) => return Ok((target, plan)),
+            Err(why) => refusals.push(format!("cannot restore on {}: {why}", target.host.name)),
+        }
+    }
+    Err(match &request.host {
+        _ if !refusals.is_empty() => ApiError::conflict(refusals[..refusals.len().min(3)].join("; ")),
+        Some(name) => ApiError::not_found(format!("host {name:?} not found; see muster hosts list")),
+        None => ApiError::conflict("no host is online"),
+    })
+}
+
+/// What a step decided.
+enum Next {
+    Wait,
+    /// Enter a state, with a job for the host.
+    Run(RestoreState, Vec<RestoreItem>),
+    Enter(RestoreState),
+    Fail(String),
+}
+
+/// Takes the next step of a restore, if it is due.
+pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Result<(), ApiError> {
+    let world = context.store.project(&restore.project).await?;
+    let next = match &world {
+        Some(world) => step(context, world, &restore).await,
+        None => Ok(Next::Fail("the project was removed".to_owned())),
+    };
+    let (now, mut writes, mut entry): (_, Vec<TaskWrite>, _) = (clock::now(), Vec::new(), None);
+    match next {
+        Ok(Next::Wait) | Err(StoreError::Changed(_)) => return Ok(()),
+        Err(error) => return Err(error.into()),
+        Ok(Next::Enter(state)) => (restore.state, restore.task) = (state, None),
+        Ok(Next::Run(state, items)) => {
+            let names = [restore.project.as_str(), "", ""];
+            let task = Task::new(crate::tasks::new_id()?, TaskKind::Restore, names, &restore.created_by, now);
+            (restore.state, restore.task) = (state, Some(task.id.clone()));
+            writes = super::launch(context, task, &restore.host_id, Work::Restore { items })?;
+        }
+        Ok(Next::Fail(why)) => {
+            if let Some(world) = &world {
+                let unused = restored(world, &restore).filter(|it| it.spec.name.starts_with(RESTORING));
+                write(
+                    context,
+                    world,
+                    Expected::Any,
+                    unused.map(|it| ProjectWrite::Doom(it.id.clone())).collect(),
+                    None,
+                )
+                .await?;
+            }
+            tracing::warn!(restore = restore.id, "a restore of {} failed: {why}", restore.project);
+            let failed = AuditEntry::of_system(now, "restore.fail", format!("project/{}", restore.project));
+            entry = Some(failed.with(None, Some(json!({ "restore": restore.id, "reason": why }))));
+            (restore.state, restore.error) = (RestoreState::Failed, Some(why));
+        }
+    }
+    restore.since = now.0;
+    context.store.put_record(restore.clone(), writes, entry, now).await?;
+    changed(context, &restore.project);
+    Ok(())
+}
+
+fn restored<'a>(
+    world: &'a ProjectWorld,
+    restore: &'a RestoreRecord,
+) -> impl Iterator<Item = &'a VolumePlace> {
+    world.volumes.iter().filter(|it| !it.doomed && restore.items.iter().any(|item| item.volume_id == it.id))
+}
+
+async fn step(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) -> Result<Next, StoreError> {
+    if context.store.host(restore.host_id.as_str()).await?.is_none() {
+        return Ok(Next::Fail(format!("host {} was removed", restore.host)));
+    }
+    let Some(task) = &restore.task else {
+        return match restore.state {
+            RestoreState::Copying => copy(context, world, restore).await,
+            _ => Ok(await_services(world, restore)),
+        };
+    };
+    Ok(match (super::outcome(context, task).await?.map(super::failure), restore.state) {
+        (None, _) => Next::Wait,
+        (Some(None), RestoreState::Copying) => switch_over(context, world, restore).await?,
+        (Some(None), _) => Next::Enter(RestoreState::Succeeded),
+        (Some(Some(why)), RestoreState::Copying) => Next::Fail(why),
+        (Some(Some(why)), _) => {
+            Next::Fail(format!("the service runs on its new volume, but the dump did not load: {why}"))
+        }
+    })
+}
+
+fn job_item(item: &RestoreVolume, into: Option<Data>) -> RestoreItem {
+    RestoreItem { backup_id: item.backup.clone(), digest: item.digest.clone(), into }
+}
+
+async fn copy(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) -> Result<Next, StoreError> {
+    let volumes = new_volumes(world, &restore.items, &restore.host_id);
+    let items = restore.items.iter().zip(&volumes).map(|(item, volume)| {
+        job_item(item, item.load.is_none().then(|| Data::Volume(engine_volume_name(world, volume))))
+    });
+    let items = items.collect();
+    write(context, world, Expected::Any, volumes.into_iter().map(ProjectWrite::Volume).collect(), None)
+        .await?;
+    context.services.live.state_changed(&restore.host_id);
+    Ok(Next::Run(RestoreState::Copying, items))
+}
+
+async fn switch_over(
+    context: &Context,
+    world: &ProjectWorld,
+    restore: &RestoreRecord,
+) -> Result<Next, StoreError> {
+    let volumes: Vec<_> = restored(world, restore).cloned().collect();
+    let hosts = all_hosts(context, world).await?;
+    let target = hosts.iter().find(|it| it.host.id == restore.host_id);
+    let Some(target) = target.filter(|_| volumes.len() == restore.items.len()) else {
+        return Ok(Next::Fail("its new volume was deleted".to_owned()));
+    };
+    if volumes.iter().all(|it| !it.spec.name.starts_with(RESTORING)) {
+        return Ok(Next::Enter(RestoreState::Starting));
+    }
+    if world.deployment.is_some() || hosts.iter().any(|it| it.presence == Presence::Awaited) {
+        return Ok(Next::Wait);
+    }
+    let plan = match switch(world, &hosts, target, &volumes, restore.empty_volumes) {
+        Ok(plan) => plan,
+        Err(why) => return Ok(Next::Fail(why)),
+    };
+    let entry = AuditEntry::of_system(clock::now(), "restore.switch", format!("project/{}", restore.project));
+    let entry = entry.with(None, Some(json!({ "restore": restore.id, "services": plan.services })));
+    let writes = (plan.volumes.into_iter().map(ProjectWrite::Volume))
+        .chain(plan.remove.into_iter().map(|id| ProjectWrite::Phase(id, Phase::Removing)))
+        .chain(plan.forget.into_iter().map(ProjectWrite::Forget));
+    write(context, world, Expected::OneOf(vec![world.project.version]), writes.collect(), Some(entry))
+        .await?;
+    Ok(Next::Enter(RestoreState::Starting))
+}
+
+/// Waits for the services that load dumps, or without dumps for all that restart.
+fn await_services(world: &ProjectWorld, restore: &RestoreRecord) -> Next {
+    let working = |name: &str| -> Option<&Replica> {
+        world
+            .replicas_of(&world.service(name)?.id)
+            .find(|it| it.host_id == restore.host_id && world.is_working(it))
+    };
+    let dumps = || restore.items.iter().filter_map(|item| Some((item, item.load.as_ref()?)));
+    let is_wanted = |name: &&String| world.service(name).is_some_and(|it| world.wanted(it).count > 0);
+    let awaited: Vec<_> = match dumps().next() {
+        Some(_) => dumps().map(|(_, (service, _))| service).collect(),
+        None => restore.services.iter().filter(is_wanted).collect(),
+    };
+    if let Some(name) = awaited.into_iter().find(|name| working(name).is_none()) {
+        return match clock::now().since(UnixMillis(restore.since)) < START_TIMEOUT {
+            true => Next::Wait,
+            false => Next::Fail(format!(
+                "{name} runs on its new volume, but is not ready after 15 minutes; see muster logs"
+            )),
+        };
+    }
+    let load = |(item, (service, command)): (_, &(String, String))| {
+        let into = Data::Command {
+            replica_id: working(service)?.id.clone(),
+            command: Secret::new(command.as_str()),
+        };
+        Some(job_item(item, Some(into)))
+    };
+    match dumps().filter_map(load).collect::<Vec<_>>() {
+        items if items.is_empty() => Next::Enter(RestoreState::Succeeded),
+        items => Next::Run(RestoreState::Loading, items),
+    }
+}
+
+/// Changes a project, and tells its hosts and the controller.
+pub(super) async fn write(
+    context: &Context,
+    world: &ProjectWorld,
+    expected: Expected,
+    writes: Vec<ProjectWrite>,
+    entry: Option<AuditEntry>,
+) -> Result<(), StoreError> {
+    context
+        .store
+        .write_steps(world.project.id.clone(), expected, writes, Vec::from_iter(entry), clock::now())
+        .await?;
+    world.hosts().into_iter().for_each(|host| context.services.live.state_changed(host));
+    context.services.look_at(world.project.id.clone());
+    changed(context, &world.project.name);
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! Routes for volumes, and the router of this feature.
+
+mod backups;
+mod targets;
+
+use api::volumes::{HostVolume, VolumeList};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use model::hosting::{ProjectWorld, VolumePlace};
+use model::service::bind;
+use model::{Role, UnixMillis};
+use scheduler::Presence;
+use scheduler::restore::{REPLACED, RESTORING, plain_name, services_of, users};
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Parameters, PathPart};
+use store::hosting::backups::{Filter, Record};
+use store::{Expected, ProjectWrite, StoreError};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use crate::Context;
+use crate::services::routes::service_json;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(delete))
+        .routes(routes!(backups::list, backups::start))
+        .routes(routes!(backups::show, backups::delete))
+        .routes(routes!(backups::set_schedule, backups::delete_schedule))
+        .routes(routes!(backups::restores, backups::restore))
+        .routes(routes!(backups::show_restore))
+        .routes(routes!(targets::list))
+        .routes(routes!(targets::set, targets::delete))
+        .routes(routes!(targets::export_key))
+}
+
+pub(super) async fn find<R: Record>(context: &Context, noun: &str, id: &str) -> Result<R, ApiError> {
+    context.store.record(id).await?.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
+}
+
+async fn worlds(context: &Context) -> Result<Vec<ProjectWorld>, StoreError> {
+    let mut worlds = Vec::new();
+    for project in context.store.projects().await? {
+        worlds.extend(context.store.project(project.id.as_str()).await?);
+    }
+    Ok(worlds)
+}
+
+fn state(world: &ProjectWorld, volume: &VolumePlace) -> &'static str {
+    let name = &volume.spec.name;
+    match () {
+        () if volume.doomed => "deleting",
+        () if name.starts_with(RESTORING) => "restoring",
+        () if name.starts_with(REPLACED) => "replaced",
+        () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => "in_use",
+        () => "unused",
+    }
+}
+
+/// Lists volumes with their backup status.
+#[utoipa::path(get, path = "/volumes", operation_id = "list_volumes", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project.")),
+    responses((status = OK, description = "The volumes.", body = VolumeList)))]
+async fn list(
+    State(context): State<Context>,
+    _: Caller,
+    query: Parameters,
+) -> Result<Json<VolumeList>, ApiError> {
+    let worlds = match query.only(&["project"])?.get("project") {
+        Some(name) => vec![super::project(&context, name).await?],
+        None => worlds(&context).await?,
+    };
+    let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
+    for world in worlds.iter().filter(|it| !it.volumes.is_empty()) {
+        let filter = Filter::Project(Some(world.project.name.clone()));
+        let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
+        let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;
+        for volume in world.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
+            let name = &volume.spec.name;
+            let mut own = backups
+                .iter()
+                .filter(|it| it.volume == *name && it.state != BackupState::Deleting)
+                .peekable();
+            items.push(HostVolume {
+                id: volume.id.to_string(),
+                project: world.project.name.clone(),
+                name: plain_name(name).to_owned(),
+                docker_name: scheduler::desired::engine_volume_name(world, volume),
+                host: service_json::host_name(&hosts, &volume.host_id),
+                host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
+                state: state(world, volume).to_owned(),
+                services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
+                created_at: clock::rfc3339(volume.created_at),
+                schedule: schedules.iter().find(|it| it.volume == *name).map(ScheduleRecord::view),
+                last_backup: own.peek().map(|it| it.view()),
+                last_success_at: own
+                    .find(|it| it.state == BackupState::Succeeded)
+                    .map(|it| clock::rfc3339(UnixMillis(it.created_at))),
+            });
+        }
+    }
+    items.sort_by(|a, b| (&a.project, &a.name, &b.id).cmp(&(&b.project, &b.name, &a.id)));
+    Ok(Json(VolumeList { items }))
+}
+
+/// Deletes an unused or replaced volume with its data. Its backups are kept. Requires the admin role.
+#[utoipa::path(delete, path = "/volumes/{id}", operation_id = "delete_volume", tag = "services",
+    params(("id" = String, Path, description = "The volume's ID.")),
+    responses((status = NO_CONTENT, description = "Its host deletes it.")))]
+async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let worlds = worlds(&context).await?;
+    let found =
+        worlds.iter().find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
+    let (world, volume) = found
+        .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
+    if matches!(state(world, volume), "in_use" | "restoring") {
+        return Err(ApiError::conflict(
+            "the volume is in use; only an unused or replaced volume can be deleted",
+        ));
+    }
+    let entry = caller.entry("volume.delete", format!("volume/{}/{}", world.project.name, volume.spec.name));
+    let (expected, doom) =
+        (Expected::OneOf(vec![world.project.version]), ProjectWrite::Doom(volume.id.clone()));
+    super::restore::write(&context, world, expected, vec![doom], Some(entry)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,125 @@
+//! Routes for backup targets and the backup key.
+
+use age::secrecy::ExposeSecret;
+use api::volumes::{BackupKey, BackupTarget, BackupTargetList, SERVER_TARGET, SetBackupTarget};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use model::Role;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart};
+use store::hosting::backups::{Filter, Record};
+
+use super::find;
+use crate::Context;
+use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
+use crate::volumes::target::{TargetRecord, is_plain};
+use crate::volumes::{backup, identity, invalid};
+
+/// Lists backup targets.
+#[utoipa::path(get, path = "/backup-targets", operation_id = "list_backup_targets", tag = "services",
+    responses((status = OK, description = "The targets.", body = BackupTargetList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    _: Caller,
+) -> Result<Json<BackupTargetList>, ApiError> {
+    let location = backup::target_location(&context, SERVER_TARGET).await?;
+    let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
+    let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
+    Ok(Json(BackupTargetList {
+        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).collect(),
+    }))
+}
+
+/// Adds an S3 target or changes its settings, if a test object can be written and read. Requires the admin role.
+#[utoipa::path(put, path = "/backup-targets/{name}", operation_id = "set_backup_target", tag = "services",
+    request_body = SetBackupTarget, params(("name" = String, Path, description = "The target's name.")),
+    responses((status = OK, description = "The target.", body = BackupTarget)))]
+pub(super) async fn set(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(set): Body<SetBackupTarget>,
+) -> Result<Json<BackupTarget>, ApiError> {
+    caller.require(Role::Admin)?;
+    if name == SERVER_TARGET || !is_plain(&name) {
+        return Err(ApiError::parameter(
+            "name",
+            "a target's name has letters, digits, - _ and ., and is not \"server\"",
+        ));
+    }
+    let target = TargetRecord::new(&context, name.clone(), set)?;
+    target
+        .probe(&context)
+        .await
+        .map_err(|error| invalid("location", format!("cannot use {}: {error}", target.location)))?;
+    let _changes = context.backups.changes.lock().await;
+    let before = context.store.record::<TargetRecord>(&name).await?;
+    if before.as_ref().is_some_and(|it| it.location != target.location) {
+        require_no_backups(&context, &name).await?;
+    }
+    let entry = caller.entry("backup-target.set", format!("backup-target/{name}"));
+    let entry =
+        entry.with(before.map(|it| serde_json::json!(it.view())), Some(serde_json::json!(target.view())));
+    context.store.put_record(target.clone(), Vec::new(), Some(entry), clock::now()).await?;
+    Ok(Json(target.view()))
+}
+
+/// Removes a target that no backup or schedule uses. Requires the admin role.
+#[utoipa::path(delete, path = "/backup-targets/{name}", operation_id = "delete_backup_target", tag = "services",
+    params(("name" = String, Path, description = "The target's name.")),
+    responses((status = NO_CONTENT, description = "Removed.")))]
+pub(super) async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    if name == SERVER_TARGET {
+        return Err(ApiError::conflict("the target \"server\" is built in"));
+    }
+    let _changes = context.backups.changes.lock().await;
+    find::<TargetRecord>(&context, "backup target", &name).await?;
+    require_no_backups(&context, &name).await?;
+    let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
+    if let Some(schedule) = schedules.iter().find(|it| it.options.target.as_ref() == Some(&name)) {
+        return Err(ApiError::conflict(format!(
+            "the schedule of {} uses {name}; change or remove it first",
+            schedule.id()
+        )));
+    }
+    let entry = caller.entry("backup-target.delete", format!("backup-target/{name}"));
+    context.store.delete_record::<TargetRecord>(&name, Some(entry)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn require_no_backups(context: &Context, name: &str) -> Result<(), ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
+    match backups
+        .iter()
+        .find(|it| it.target == name && (it.is_restorable() || it.state == BackupState::Running))
+    {
+        Some(backup) => {
+            Err(ApiError::conflict(format!("{name} holds backups, such as {}; delete them first", backup.id)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the age identity that decrypts all volume backups. Requires the admin role.
+#[utoipa::path(post, path = "/backup-key/export", operation_id = "export_backup_key", tag = "services",
+    responses((status = OK, description = "The key.", body = BackupKey)))]
+pub(super) async fn export_key(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<BackupKey>, ApiError> {
+    caller.require(Role::Admin)?;
+    let identity = identity(&context).await?;
+    context.store.record_action(caller.entry("backup-key.export", "backup-key")).await?;
+    Ok(Json(BackupKey {
+        recipient: identity.to_public().to_string(),
+        identity: identity.to_string().expose_secret().to_owned(),
+    }))
+}

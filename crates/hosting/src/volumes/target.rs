@@ -1,0 +1,216 @@
+//! S3 targets. Credentials are always explicit: nothing is read from the environment or from instance metadata.
+
+use std::path::Path;
+use std::time::Duration;
+
+use api::volumes::{BackupTarget, SetBackupTarget};
+use axum::http::Uri;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path as ObjectPath;
+use object_store::{Certificate, ClientOptions, ObjectStoreExt, RetryConfig};
+use serde::{Deserialize, Serialize};
+use server_base::http::problem::ApiError;
+use store::SealedSecret;
+use store::hosting::backups::{Record, Table};
+use tokio::io::AsyncReadExt;
+
+use super::invalid;
+use crate::Context;
+
+const PART: u64 = 8 << 20;
+const MAX_PARTS: u64 = 10_000;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A stream of a file's bytes.
+pub(super) type Chunks = BoxStream<'static, std::io::Result<Bytes>>;
+
+/// A stored target.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct TargetRecord {
+    pub(super) name: String,
+    pub(super) location: String,
+    endpoint: Option<String>,
+    region: String,
+    access_key_id: String,
+    ca_pem: Option<String>,
+    /// The sealed secret key: the master key's ID, and the ciphertext in hexadecimal.
+    secret: (String, String),
+}
+
+impl Record for TargetRecord {
+    const TABLE: Table = Table::Targets;
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+}
+
+fn sealed_as(name: &str) -> String {
+    format!("backup/target/{name}")
+}
+
+/// Whether text is safe in a path, a URL and a header.
+pub(super) fn is_plain(text: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=128).contains(&text.len()) && !text.starts_with('.') && text.bytes().all(plain)
+}
+
+impl TargetRecord {
+    /// Validates a target and seals its secret key.
+    pub(super) fn new(context: &Context, name: String, set: SetBackupTarget) -> Result<Self, ApiError> {
+        let location = set.location.trim_end_matches('/').to_owned();
+        if !location.strip_prefix("s3://").is_some_and(|it| it.len() <= 512 && it.split('/').all(is_plain)) {
+            let detail =
+                "invalid location; use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, - _ and .";
+            return Err(invalid("location", detail));
+        }
+        let is_endpoint = |text: &String| {
+            let uri = text.parse::<Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
+            uri.is_some() && !text.contains(['@', '?', '#']) && url::Url::parse(text).is_ok()
+        };
+        if !set.endpoint.iter().all(is_endpoint) {
+            return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
+        }
+        let region = set.region.unwrap_or_else(|| "us-east-1".to_owned());
+        if !region.split('-').all(|it| is_plain(it) && !it.contains('.')) {
+            return Err(invalid("region", "invalid region; use one such as eu-central-1"));
+        }
+        for (field, key) in
+            [("access_key_id", &set.access_key_id), ("secret_access_key", &set.secret_access_key)]
+        {
+            if !(1..=1024).contains(&key.len()) || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Err(invalid(
+                    field,
+                    format!("{field} must be 1 to 1024 printable characters, without spaces"),
+                ));
+            }
+        }
+        let sealed = context.sealer.seal(&sealed_as(&name), set.secret_access_key.as_bytes());
+        let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
+        let SetBackupTarget { endpoint, access_key_id, ca_pem, .. } = set;
+        let secret = (sealed.key_id, hex::encode(sealed.ciphertext));
+        Ok(Self { name, location, endpoint, region, access_key_id, ca_pem, secret })
+    }
+
+    pub(super) fn view(&self) -> BackupTarget {
+        BackupTarget {
+            name: self.name.clone(),
+            location: self.location.clone(),
+            endpoint: self.endpoint.clone(),
+            region: Some(self.region.clone()),
+            access_key_id: Some(self.access_key_id.clone()),
+        }
+    }
+
+    /// A client for one object.
+    pub(super) fn object(&self, context: &Context, key: &str) -> Result<Object, String> {
+        let ciphertext = hex::decode(&self.secret.1).unwrap_or_default();
+        let sealed = SealedSecret { key_id: self.secret.0.clone(), ciphertext };
+        let secret = context.sealer.open(&sealed_as(&self.name), &sealed).map_err(describe)?;
+        let path = format!("{}/{key}", self.location.trim_start_matches("s3://"));
+        let (bucket, path) = path.split_once('/').unwrap_or_default();
+        let mut options = ClientOptions::new()
+            .with_allow_http(true)
+            .with_timeout_disabled()
+            .with_read_timeout(Duration::from_secs(300));
+        for certificate in Certificate::from_pem_bundle(self.ca_pem.as_deref().unwrap_or_default().as_bytes())
+            .map_err(describe)?
+        {
+            options = options.with_root_certificate(certificate);
+        }
+        let mut builder = AmazonS3Builder::new()
+            .with_client_options(options)
+            .with_retry(RetryConfig { max_retries: 3, ..RetryConfig::default() })
+            .with_disable_bulk_delete(true)
+            .with_bucket_name(bucket)
+            .with_region(&self.region)
+            .with_access_key_id(&self.access_key_id)
+            .with_secret_access_key(String::from_utf8_lossy(&secret));
+        if let Some(endpoint) = &self.endpoint {
+            builder = builder.with_endpoint(endpoint.trim_end_matches('/'));
+        }
+        Ok(Object { s3: builder.build().map_err(describe)?, path: path.into() })
+    }
+
+    /// Writes, reads and deletes a test object.
+    pub(super) async fn probe(&self, context: &Context) -> Result<(), String> {
+        let name = format!("muster-test-{}", server_base::random::number(u64::MAX));
+        let object = self.object(context, &name)?;
+        let probe = async {
+            object.s3.put(&object.path, name.clone().into()).await.map_err(describe)?;
+            let read = object.read().await?.try_next().await.map_err(describe)?;
+            object.delete().await?;
+            read.map(drop).ok_or_else(|| "the test object came back empty".to_owned())
+        };
+        tokio::time::timeout(PROBE_TIMEOUT, probe).await.map_err(|_| "no response within 30 s")?
+    }
+}
+
+/// An object in a bucket.
+pub(super) struct Object {
+    s3: AmazonS3,
+    path: ObjectPath,
+}
+
+impl Object {
+    /// Uploads a file of `size` bytes, one part at a time.
+    pub(super) async fn write(&self, file: &Path, size: u64) -> Result<(), String> {
+        let mut file = tokio::fs::File::open(file).await.map_err(describe)?;
+        let part_size = PART.max(size.div_ceil(MAX_PARTS));
+        let mut next_part = async || {
+            let mut part = Vec::with_capacity(usize::try_from(part_size.min(size)).unwrap_or(0));
+            (&mut file).take(part_size).read_to_end(&mut part).await.map(|_| part).map_err(describe)
+        };
+        if size <= part_size {
+            return self.s3.put(&self.path, next_part().await?.into()).await.map(drop).map_err(describe);
+        }
+        let mut upload = self.s3.put_multipart(&self.path).await.map_err(describe)?;
+        let parts = async {
+            for _ in 0..size.div_ceil(part_size) {
+                upload.put_part(next_part().await?.into()).await.map_err(describe)?;
+            }
+            upload.complete().await.map(drop).map_err(describe)
+        };
+        let result = parts.await;
+        if result.is_err() {
+            let _ = upload.abort().await;
+        }
+        result
+    }
+
+    pub(super) async fn read(&self) -> Result<Chunks, String> {
+        Ok(self
+            .s3
+            .get(&self.path)
+            .await
+            .map_err(describe)?
+            .into_stream()
+            .map_err(std::io::Error::other)
+            .boxed())
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), String> {
+        match self.s3.delete(&self.path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(describe(error)),
+        }
+    }
+}
+
+/// An error in one bounded line. An S3 error document is reduced to its code and message.
+pub(super) fn describe(error: impl std::error::Error) -> String {
+    let mut text = error.to_string();
+    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split('<').next()?.to_owned());
+    if let Some(code) = element("Code") {
+        text = format!("{code}: {}", element("Message").unwrap_or_default());
+    } else if let Some(cause) =
+        std::iter::successors(error.source(), |it| it.source()).last().map(ToString::to_string)
+        && !text.contains(&cause)
+    {
+        text = format!("{text}: {cause}");
+    }
+    text.chars().map(|it| if it.is_control() { ' ' } else { it }).take(600).collect()
+}

@@ -1,0 +1,196 @@
+//! Where hosts send and fetch backups. The server encrypts and decrypts them on the way, with bounded memory.
+
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::time::Duration;
+
+use age::x25519::Recipient;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::put;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use host_proto::id::HostId;
+use host_proto::task::backup::BACKUPS_PATH;
+use model::TokenHash;
+use server_base::blobs::files::disk_error;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use server_base::http::request::PathPart;
+use sha2::{Digest, Sha256};
+use store::hosting::backups::Filter;
+use tempfile::NamedTempFile;
+use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
+
+use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
+use super::target::{Chunks, TargetRecord, describe};
+use crate::Context;
+
+/// The directory of files that are being received. No project has this name.
+pub(super) const INCOMING: &str = ".incoming";
+const CHUNK: usize = 256 << 10;
+/// Hosts send something every 20 seconds.
+const STALL: Duration = Duration::from_secs(100);
+
+/// The routes that host agents call for backup data.
+pub fn backup_endpoint() -> Router<Context> {
+    Router::new().route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).get(send))
+}
+
+async fn host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+    let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
+    let hash = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
+    Ok(context.store.host_of_token(hash, clock::now()).await?.ok_or_else(ApiError::not_a_host)?.host.id)
+}
+
+/// Takes a backup from the host that it is running on.
+async fn receive(
+    State(context): State<Context>,
+    PathPart(id): PathPart,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let host = host(&context, &headers).await?;
+    let awaits = move |it: &BackupRecord| {
+        it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == host)
+    };
+    let unknown = || ApiError::not_found("no such backup is running on this host");
+    let backup = context.store.record(&id).await?.filter(&awaits).ok_or_else(unknown)?;
+    let recipient = super::identity(&context).await?.to_public();
+    let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
+        let chunk = tokio::time::timeout(STALL, body.next()).await.ok().and_then(|it| it.transpose().ok());
+        io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
+    });
+    let incoming = context.backups.directory.join(INCOMING);
+    let encrypted = tokio::task::spawn_blocking(move || encrypt(chunks.boxed(), &recipient, &incoming));
+    let (temporary, file) =
+        encrypted.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
+            _ => disk_error(error),
+        })?;
+    // A backup that has ended meanwhile must not get a file, which nothing would delete.
+    let _changes = context.backups.changes.lock().await;
+    context.store.record(&id).await?.filter(&awaits).ok_or_else(unknown)?;
+    let path = context.backups.directory.join(&backup.key);
+    let moved = tokio::task::spawn_blocking(move || {
+        DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
+        temporary.persist(&path)?;
+        path.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
+    });
+    moved.await.map_err(|error| ApiError::internal(&error))?.map_err(disk_error)?;
+    let note = move |it: &mut BackupRecord| {
+        it.file = Some(file.clone());
+        true
+    };
+    context.store.change_record(&id, None, note).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Hashes what is written through it.
+struct Hashing<W>(W, Sha256);
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).inspect(|count| self.1.update(&bytes[..*count]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+fn encrypt(
+    chunks: Chunks,
+    recipient: &Recipient,
+    directory: &Path,
+) -> io::Result<(NamedTempFile, BackupFile)> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let encryptor =
+        age::Encryptor::with_recipients(std::iter::once(recipient as _)).map_err(io::Error::other)?;
+    let mut output = encryptor.wrap_output(Hashing(NamedTempFile::new_in(directory)?, Sha256::new()))?;
+    let mut content = Sha256::new();
+    let input =
+        SyncIoBridge::new(InspectReader::new(StreamReader::new(chunks), |bytes| content.update(bytes)));
+    io::copy(&mut io::BufReader::with_capacity(CHUNK, input), &mut output)?;
+    let Hashing(file, digest) = output.finish()?;
+    file.as_file().sync_all()?;
+    let described = BackupFile {
+        content_digest: format!("sha256:{}", hex::encode(content.finalize())),
+        sha256: hex::encode(digest.finalize()),
+        size: file.as_file().metadata()?.len(),
+    };
+    Ok((file, described))
+}
+
+/// The encrypted file on the server's disk.
+pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> Result<Chunks, String> {
+    let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await.map_err(describe)?;
+    Ok(ReaderStream::with_capacity(file, CHUNK).boxed())
+}
+
+/// Reads a file to its end, and compares it with what the server wrote.
+pub(super) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<(), String> {
+    let (mut digest, mut size) = (Sha256::new(), 0);
+    while size <= expected.size
+        && let Some(chunk) = chunks.try_next().await.map_err(describe)?
+    {
+        digest.update(&chunk);
+        size += chunk.len() as u64;
+    }
+    let matches = hex::encode(digest.finalize()) == expected.sha256;
+    matches.then_some(()).ok_or_else(|| format!("checksum mismatch after {size} of {} bytes", expected.size))
+}
+
+/// Sends a backup to the host that is restoring it.
+async fn send(
+    State(context): State<Context>,
+    PathPart(id): PathPart,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let host = host(&context, &headers).await?;
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let backup = context.store.record::<BackupRecord>(&id).await?;
+    let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
+    let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
+    let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
+    let chunks = match (
+        read_local(&context, &backup).await,
+        context.store.record::<TargetRecord>(&backup.target).await?,
+    ) {
+        (Err(_), Some(target)) => target.object(&context, &backup.key).map_err(unreadable)?.read().await,
+        (local, _) => local,
+    };
+    let (input, identity) =
+        (StreamReader::new(chunks.map_err(unreadable)?), super::identity(&context).await?);
+    let (sender, mut plain) = tokio::sync::mpsc::channel(2);
+    tokio::task::spawn_blocking(move || {
+        let decrypt = || {
+            let decryptor = age::Decryptor::new(SyncIoBridge::new(input)).map_err(io::Error::other)?;
+            let mut reader = decryptor.decrypt(std::iter::once(&identity as _)).map_err(io::Error::other)?;
+            loop {
+                let mut chunk = Vec::with_capacity(CHUNK);
+                (&mut reader).take(CHUNK as u64).read_to_end(&mut chunk)?;
+                if chunk.is_empty() || sender.blocking_send(Ok(Bytes::from(chunk))).is_err() {
+                    return io::Result::Ok(());
+                }
+            }
+        };
+        if let Err(error) = decrypt() {
+            tracing::error!(%error, "cannot read backup {id}");
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    // An error at the start, which is all of a small backup, can still be told in the response.
+    let first = plain
+        .recv()
+        .await
+        .transpose()
+        .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
+    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plain.poll_recv(cx)));
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(body)).into_response())
+}

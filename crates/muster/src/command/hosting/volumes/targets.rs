@@ -1,0 +1,54 @@
+//! `muster volumes targets`.
+
+use api::Client;
+use api::volumes::{BackupTarget, SetBackupTarget};
+
+use crate::cli::Global;
+use crate::cli::volumes::{TargetsSet, TargetsVerb};
+use crate::command::consent::agree;
+use crate::command::hosting::{or_dash, read_secret};
+use crate::context::client;
+use crate::failure::Failure;
+use crate::output::{self, safe};
+
+pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        TargetsVerb::List { output, connection } => {
+            let list = client(&connection, global)?.backup_targets().await?;
+            let row = |it: &BackupTarget| {
+                vec![
+                    safe(&it.name),
+                    safe(&it.location),
+                    or_dash(it.endpoint.as_deref()),
+                    or_dash(it.access_key_id.as_deref()),
+                ]
+            };
+            let table =
+                || output::table(&["name", "location", "endpoint", "access key"], list.items.iter().map(row));
+            output::value(output.format, &list, table, || {
+                list.items.iter().map(|it| it.name.clone()).collect()
+            })
+        }
+        TargetsVerb::Set(args) => set(&client(&args.connection, global)?, args).await,
+        TargetsVerb::Rm { name, consent, connection } => {
+            let client = client(&connection, global)?;
+            if agree(consent, &format!("Remove the backup target {}.", safe(&name)))? {
+                client.delete_backup_target(&name).await?;
+                output::line(&format!("backup-target/{} removed", safe(&name)))?;
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
+    let TargetsSet { name, location, access_key_id, endpoint, region, endpoint_ca, .. } = args;
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
+    let ca_pem =
+        endpoint_ca.map(|path| read_secret("the CA certificate", Some(&path)).map(text)).transpose()?;
+    let secret_access_key = text(read_secret("the secret access key", None)?);
+    let set = SetBackupTarget { location, endpoint, region, access_key_id, secret_access_key, ca_pem };
+    let target = client.set_backup_target(&name, &set).await?;
+    output::note("Backups are encrypted. Keep the key away from this server: muster volumes export-key");
+    output::line(&format!("backup-target/{} set: {} is writable", safe(&name), safe(&target.location)))
+}

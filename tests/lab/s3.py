@@ -1,0 +1,83 @@
+"""S3 servers on the loopback interface of the lab's wire, where only the control plane reaches them."""
+
+import http.server
+import json
+import pathlib
+import subprocess
+import threading
+from typing import Any
+
+import wire
+from labs import Lab
+from world import World, check, wait_for
+
+KEY_ID, SECRET, BUCKET = "lab-key", "lab-secret/with+signs", "backups"
+
+
+class Seaweed:
+    """SeaweedFS, which checks signatures."""
+
+    endpoint = "http://127.0.0.1:8333"
+
+    def __init__(self, world: World, lab: Lab) -> None:
+        self.lab, folder = lab, world.folder / "seaweed"
+        folder.mkdir()
+        identity = {"name": "lab", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
+        (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        self.child = world.start("seaweed", lab.client(
+            "weed", "mini", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-webdav=false",
+            "-admin.ui=false", f"-s3.config={folder}/s3.json", f"-s3.localSocket={folder}/s3.sock", f"-filer.localSocket={folder}/filer.sock",
+        ), cwd=folder)
+        world.later(self.child.kill)
+
+    def request(self, path: str, *options: str | pathlib.Path) -> str:
+        signing = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY_ID}:{SECRET}", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        command = self.lab.client("curl", "-sS", "--fail-with-body", "--noproxy", "*", "--max-time", "60", *signing, *options, f"{self.endpoint}/{path}")
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        check(done.returncode == 0, f"{path}: {done.stderr} {done.stdout}")
+        return done.stdout
+
+    def wait(self) -> None:
+        """Waits until the bucket takes objects."""
+        wait_for("the bucket", lambda: BUCKET in self.request("") or self.request(BUCKET, "-X", "PUT") == "", 120, pause=0.5)
+        wait_for("a first object", lambda: self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", "x") == "", 120, pause=0.5)
+
+
+class Faulty:
+    """Stores objects in memory. `fault` is `down`, `loses` (accepts and forgets), `corrupts` or None."""
+
+    def __init__(self, world: World, lab: Lab) -> None:
+        self.fault: str | None = None
+        self.objects: dict[str, bytes] = {}
+        store = self
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def serve(self) -> None:
+                body = self.rfile.read(int(self.headers.get("content-length", 0)))
+                status, body = store.answer(self.command, self.path, body)
+                self.send_response(status)
+                for name, value in {"content-length": str(len(body)), "etag": '"1"', "last-modified": self.date_time_string()}.items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(body)
+
+            do_GET = do_PUT = do_DELETE = serve
+
+            def log_message(self, format: str, *args: Any) -> None:
+                pass
+
+        server = wire.inside(lab.wire.path, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        world.later(server.server_close)
+        world.later(server.shutdown)
+        self.endpoint = f"http://127.0.0.1:{server.server_port}"
+
+    def answer(self, method: str, path: str, body: bytes) -> tuple[int, bytes]:
+        if self.fault == "down":
+            return 503, b"<Error><Code>ServiceUnavailable</Code><Message>down</Message></Error>"
+        if method == "GET":
+            return (200, self.objects[path]) if path in self.objects else (404, b"")
+        self.objects.pop(path, None)
+        if method == "PUT" and self.fault != "loses":
+            self.objects[path] = body[::-1] if self.fault == "corrupts" else body
+        return 200, b""

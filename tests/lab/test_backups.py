@@ -1,0 +1,213 @@
+"""Backups and restores of volumes, on real engines, with PostgreSQL and an S3 server."""
+
+import json
+import pathlib
+import re
+import shutil
+
+import debian_images
+import s3
+from cluster import Cluster
+from plane import AGENT, join
+from world import ROOT, check, equal, full_only, wait_for
+
+GUIDE = (ROOT / "docs/guide/backups.md").read_text()
+DATABASE = """name: shop
+services:
+  db:
+    image: lab/postgres:15
+    environment: {POSTGRES_PASSWORD: secret, PGHOST: /tmp}
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 60}
+    volumes: ["data:/var/lib/postgresql/data"]
+volumes: {data: {}}
+"""
+FILES = """name: app
+services:
+  files:
+    image: lab/busybox:1
+    command: [sleep, "36000"]
+    stop_grace_period: 0s
+    volumes: ["data:/data", /scratch]
+volumes: {data: {}}
+"""
+SCRATCH = "app/files-1:/scratch"
+FILL = "CREATE TABLE orders AS SELECT n, md5(n::text) AS body FROM generate_series(1, 20000) n"
+ROWS = ("psql", "-h", "/tmp", "-U", "postgres", "-Atc", "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders")
+
+
+def unready():
+    missing = [name for name in ("weed", "age", "zstd") if not shutil.which(name)]
+    return f"{', '.join(missing)} not installed; run tools/bootstrap lab" if missing else None
+
+
+def set_target(plane, endpoint, secret=s3.SECRET):
+    flags = ("--endpoint", endpoint, "--access-key-id", s3.KEY_ID)
+    return plane.tool("volumes", "targets", "set", "offsite", f"s3://{s3.BUCKET}/muster", *flags, text=secret + "\n")
+
+
+def back_up(plane, volume, *flags):
+    return json.loads(plane.must("volumes", "backup", volume, *flags, "-o", "json"))
+
+
+def fails(plane, code, text, *argv):
+    got, out, err = plane.tool("volumes", *argv)
+    check(got == code and text in err, f"volumes {' '.join(argv)} ended with {got}, not {code} and {text!r}: {out}{err}")
+
+
+def volumes(plane):
+    return sorted((it["name"], it["host"], it["state"]) for it in plane.table("volumes", "list"))
+
+
+def until(what, probe, wanted):
+    wait_for(what, lambda: equal(probe(), wanted, what) or True, 90, pause=0.3)
+
+
+def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_also_without_muster(world):
+    cluster = Cluster(world, hosts=3, flags=("--host-offline-after", "15s"), joined=False)
+    plane, (h1, h2, outsider) = cluster.plane, cluster.hosts
+    bucket = s3.Seaweed(world, cluster.lab)
+    debian_images.unpack_postgresql()
+    cluster.lab.load(debian_images.archive())
+    join(plane, h1)
+    plane.deployed("shop", DATABASE)
+    join(plane, h2)
+    cluster.inside("shop", "db", "psql", "-U", "postgres", "-c", FILL)
+    # Incompressible, so that the upload has several parts.
+    cluster.inside("shop", "db", "sh", "-c", f"head -c 9000000 /dev/urandom >{debian_images.DATA}/noise")
+    rows = cluster.inside("shop", "db", *ROWS)
+    check(rows.startswith("20000|"), rows)
+
+    bucket.wait()
+    code, _, err = set_target(plane, bucket.endpoint, "wrong")
+    check(code != 0 and "SignatureDoesNotMatch" in err, f"a wrong key: {err}")
+    equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target")
+    commands = dict(re.findall(r"(--(?:dump|restore)-command) '(.*)'", GUIDE))
+    dump = back_up(plane, "shop/data", "--target", "offsite", *(word for pair in commands.items() for word in pair))
+    backup = back_up(plane, "shop/data", "--target", "offsite")
+    check(backup["state"] == "succeeded" and backup["size_bytes"] > 9_000_000, str(backup))
+    until("the rows after the backup", lambda: cluster.inside("shop", "db", *ROWS), rows)
+    until("files on the server", lambda: list((plane.data / "volume-backups").rglob("*.age")), [])
+    h1.kill()
+
+    # The guide's steps, on a machine that never joined.
+    (world.folder / "backup-key.txt").write_text(plane.must("volumes", "export-key"))
+    bucket.request(backup["location"].removeprefix("s3://"), "--output", world.folder / "backup.tar.zst.age")
+    steps = re.search(r"## Restore without Muster.*?```sh\n(.*?)```", GUIDE, re.S)[1]
+    outsider.run("bash", "-eo", "pipefail", "-c", f"cd {world.folder}\n{steps}")
+    outsider.run("docker", "run", "-d", "--name", "db", "-v", f"recovered:{debian_images.DATA}", "lab/postgres:15")
+    until("the rows without Muster", lambda: outsider.run("docker", "exec", "db", *ROWS, check=False)[1], rows)
+
+    plane.until_host("h1", "offline")
+    plane.must("volumes", "restore", "shop/data", "--yes")
+    equal((cluster.host_of("shop", "db").name, cluster.inside("shop", "db", *ROWS)), ("h2", rows), "the restored database")
+    equal(volumes(plane), [("data", "h1", "replaced"), ("data", "h2", "in_use")], "the volumes")
+
+    cluster.inside("shop", "db", "psql", "-U", "postgres", "-c", "DELETE FROM orders")
+    plane.must("volumes", "restore", dump["id"], "--yes")
+    equal(cluster.inside("shop", "db", *ROWS), rows, "the rows from the dump")
+    plane.must("volumes", "rm", backup["id"], "--yes")
+    until("the backups", lambda: [it["id"] for it in plane.table("volumes", "backups")], [dump["id"]])
+    listed = bucket.request(s3.BUCKET)
+    check(dump["id"] in listed and backup["id"] not in listed, listed)
+
+
+def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_nothing(world):
+    cluster = Cluster(world, hosts=1)
+    plane, bucket = cluster.plane, s3.Faulty(world, cluster.lab)
+    plane.deployed("app", FILES)
+    plane.api("POST", "/api/v1/webhooks", {"name": "ops", "url": f"{bucket.endpoint}/hook", "events": ["backup.failed"]})
+    fails(plane, 1, "it is empty", "backup", "app/data", "--mode", "live")
+    dump = ("backup", "app/data", "--restore-command", "cat", "--dump-command")
+    fails(plane, 1, "exited with 3: no such table", *dump, "echo half; echo no such table >&2; exit 3")
+    fails(plane, 1, "wrote nothing", *dump, "true")
+    fails(plane, 2, "not found", "backup", "app/data", "--target", "nowhere")
+    fails(plane, 2, "invalid cron expression", "schedule", "app/data", "61 * * * *")
+    fails(plane, 2, "unknown time zone", "schedule", "app/data", "@daily", "--time-zone", "Mars/Olympus")
+    equal(list((plane.data / "volume-backups").rglob("*.age")), [], "files of failed backups")
+
+    cluster.inside("app", "files", "sh", "-c", "echo kept >/data/row")
+    equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target")
+    for fault, text in (("loses", "cannot verify"), ("corrupts", "checksum mismatch"), ("down", "cannot upload")):
+        bucket.fault = fault
+        fails(plane, 5, text, "backup", "app/data", "--target", "offsite", "--mode", "live")
+    equal([it["state"] for it in plane.table("volumes", "backups")], ["uploading"] * 3 + ["failed"] * 3, "the states")
+    equal(plane.table("volumes", "list")[0]["last_success_at"], None, "the last success")
+    until("webhook events", lambda: len(plane.api("GET", "/api/v1/webhooks/ops/deliveries")["items"]), 6)
+    fails(plane, 1, "holds backups", "targets", "rm", "offsite", "--yes")
+
+    cluster.inside("app", "files", "sh", "-c", "echo changed >/data/row")
+    plane.must("volumes", "restore", "app/data", "--yes")
+    equal(cluster.inside("app", "files", "cat", "/data/row"), "kept\n", "the row from the server's copy")
+    plane.restart()
+    bucket.fault = None
+    wait_for("the retries", lambda: [it["state"] for it in plane.table("volumes", "backups")].count("succeeded") == 3, 180, pause=0.5)
+    plane.until_host("h1", "online")
+
+    # A backup that was damaged at its target changes nothing that runs.
+    container = cluster.one("app", "files")[1]["Id"]
+    bucket.objects = {path: body[:-1] + bytes([body[-1] ^ 1]) for path, body in bucket.objects.items() if body}
+    fails(plane, 1, "corrupt", "restore", "app/data", "--yes")
+    until("the volumes", lambda: [it[2] for it in volumes(plane) if it[0] == "data"], ["in_use", "replaced"])
+    equal(cluster.one("app", "files")[1]["Id"], container, "the container")
+
+    plane.must("volumes", "schedule", "app/data", "* * * * * *", "--mode", "live", "--keep-last", "2")
+    expired = lambda: plane.api("GET", "/api/v1/audit?action=backup.expire")["items"]  # noqa: E731
+    wait_for("retention", expired, 120, pause=0.5)
+    plane.must("volumes", "unschedule", "app/data")
+
+    def settled():
+        backups = plane.table("volumes", "backups")
+        check(all(it["state"] in ("succeeded", "failed") for it in backups), str(backups))
+        kept = [it["location"] for it in backups if it["scheduled"] and it["state"] == "succeeded"]
+        equal(sorted(map(str, (plane.data / "volume-backups").rglob("*.age"))), sorted(kept), "files on the server")
+        return len(kept) >= 2 and sum(it["target"] == "offsite" for it in backups) == 3
+
+    wait_for("only the kept files", settled, 60, pause=0.3)
+
+
+def test_a_service_moves_with_all_its_volumes_and_the_old_ones_stay(world):
+    cluster = Cluster(world, hosts=2)
+    plane, h1 = cluster.plane, cluster.hosts[0]
+    plane.deployed("app", FILES)
+    cluster.inside("app", "files", "sh", "-c", "echo one >/data/row; echo two >/scratch/row; chown 7:8 /data /data/row; chmod 750 /data")
+    show = ("sh", "-c", "cat /data/row /scratch/row; stat -c '%u:%g %a' /data /data/row")
+    before, started = cluster.inside("app", "files", *show), cluster.one("app", "files")[1]["State"]["StartedAt"]
+    until("the image's volume", lambda: len(volumes(plane)), 2)
+    back_up(plane, SCRATCH, "--mode", "live")
+    equal(cluster.one("app", "files")[1]["State"]["StartedAt"], started, "the start time after a live backup")
+    back_up(plane, "app/data")
+    check(cluster.one("app", "files")[1]["State"]["StartedAt"] != started, "the stop mode did not stop the container")
+
+    fails(plane, 1, "also uses volume files-1:/scratch", "restore", "app/data", "--host", "h2", "--yes")
+    plane.must("volumes", "restore", "app/data", SCRATCH, "--host", "h2", "--yes")
+    equal((cluster.host_of("app", "files").name, cluster.inside("app", "files", *show)), ("h2", before), "the moved service")
+    plane.deployed("app", FILES.replace("36000", "36001"))
+    equal((cluster.host_of("app", "files").name, cluster.inside("app", "files", *show)), ("h2", before), "the updated service")
+
+    listed = plane.table("volumes", "list")
+    equal(sorted((it["host"], it["state"]) for it in listed), [("h1", "replaced")] * 2 + [("h2", "in_use")] * 2, "the volumes")
+    for volume in listed:
+        if volume["state"] == "in_use":
+            fails(plane, 1, "in use", "rm", volume["id"], "--yes")
+        else:
+            h1.run("test", "-s", f"/var/lib/docker/volumes/{volume['docker_name']}/_data/row")
+            equal(back_up(plane, f"app/{volume['id']}")["volume"], volume["name"], "the backup of a replaced volume")
+            plane.must("volumes", "rm", volume["id"], "--yes")
+    until("the volumes on h1", lambda: h1.run("docker", "volume", "ls", "-q")[1], "")
+
+
+@full_only
+def test_a_container_that_is_stopped_for_a_backup_starts_again_when_the_server_or_the_agent_dies(world):
+    cluster = Cluster(world, hosts=1)
+    plane, host = cluster.plane, cluster.hosts[0]
+    plane.deployed("app", FILES)
+    cluster.inside("app", "files", "sh", "-c", "head -c 400000000 /dev/urandom >/data/noise")
+    for kill, recover in ((plane.kill, plane.start), (lambda: host.kill_unit(AGENT), lambda: None)):
+        plane.until_host("h1", "online")
+        backup = back_up(plane, "app/data", "--no-wait")
+        wait_for("the transfer", lambda: any(it.stat().st_size for it in pathlib.Path(plane.data, "volume-backups/.incoming").glob("*")))
+        equal(cluster.running("app", "files"), [], "containers during the backup")
+        kill()
+        wait_for("the container", lambda: cluster.running("app", "files"), 120)
+        recover()
+        until("the backup", lambda backup=backup: plane.api("GET", f"/api/v1/backups/{backup['id']}")["state"], "failed")
