@@ -82,6 +82,8 @@ bench: ## measure what agents and hosts cost, beside a stateless server on opamp
 	@$(TARGET)/release/muster bench compare --yardstick interop/.cache/bin/benchserver $(ARGS)
 	@[[ "$(ARGS)" == *--only* ]] || { \
 	  echo && $(TARGET)/release/muster bench packages $(filter --quick,$(ARGS)); \
+	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000); \
+	  echo && interop/build go && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_supervisor.py $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster tests/lab/bench $(filter --quick,$(ARGS)); }
 

@@ -44,6 +44,7 @@ use crate::tokens::{CreatedToken, NewToken, TokenList};
 pub use hosting::{LogEvent, LogQuery, LogStream};
 use mask::masked;
 pub(crate) use path::{path_part, with_query};
+pub use streams::{OpenStream, Received, StreamInput, StreamOutput};
 pub use trust::{Trust, presented_keys};
 
 /// Called with one line per request and per answer; secrets are masked before.
@@ -184,6 +185,8 @@ impl Client {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let builder = reqwest::Client::builder()
             .dns_resolver(Names)
+            // WebSocket upgrades need HTTP/1.1.
+            .http1_only()
             .connect_timeout(Duration::from_secs(10))
             .redirect(reqwest::redirect::Policy::none());
         let builder = match trust.tls().map_err(|e| unreachable(base, &e))? {

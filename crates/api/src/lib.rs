@@ -28,6 +28,8 @@ pub mod services;
 pub mod session;
 pub mod shown;
 pub mod streams;
+pub mod supervisor;
+pub mod tasks;
 pub mod telemetry;
 pub mod tokens;
 pub mod trust;

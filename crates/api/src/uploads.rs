@@ -43,6 +43,9 @@ pub struct DeployRequest {
     /// Allow absolute bind mounts, `privileged` and other host access, on hosts that permit it. Audited.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_host_access: bool,
+    /// What `build:` sections refer to, and how to build. Without it, services that have `image:` are not built.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<crate::builds::BuildInputs>,
 }
 
 impl From<Deploy> for DeployRequest {

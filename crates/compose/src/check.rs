@@ -54,6 +54,7 @@ pub(super) fn project(
         list.push(Service {
             name,
             spec,
+            build: None,
             allow_host_paths,
             explicit_order,
             file: problems.file_name(at.place),
@@ -79,6 +80,7 @@ pub(super) fn project(
         volumes,
         secrets: secrets.into_iter().filter(|(n, _)| kept(&used.secrets, n)).filter_map(|(_, v)| v).collect(),
         configs: configs.into_iter().filter(|(n, _)| kept(&used.configs, n)).filter_map(|(_, v)| v).collect(),
+        builder: super::Builder::default(),
         warnings: Vec::new(),
     })
 }

@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use model::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
+mod build;
 mod check;
 mod deploy;
+pub mod dockerignore;
 mod domains;
 pub mod dotenv;
 mod engine;
@@ -22,6 +24,7 @@ mod files;
 mod health;
 mod include;
 mod interpolate;
+mod jobs;
 mod keys;
 mod link;
 mod merge;
@@ -40,6 +43,7 @@ mod values;
 mod walk;
 mod whole;
 
+pub use build::{Build, Builder};
 pub use problem::{Problem, Severity};
 pub use values::bytes as parse_size;
 
@@ -123,6 +127,8 @@ pub struct Project {
     pub secrets: Vec<Secret>,
     /// The configurations that they use, by name.
     pub configs: Vec<Config>,
+    /// Where its images are built and pushed.
+    pub builder: Builder,
     /// What somebody should look at.
     pub warnings: Vec<Problem>,
 }
@@ -134,6 +140,8 @@ pub struct Service {
     pub name: String,
     /// What it runs.
     pub spec: ServiceSpec,
+    /// How its image is built. Without `image:`, the spec has the name that Compose would give the image.
+    pub build: Option<Build>,
     /// Whether `x-muster.allow_host_paths` is set for it or for the project.
     pub allow_host_paths: bool,
     /// Whether its update order is fixed. Otherwise it is [`ServiceSpec::default_order`].

@@ -30,6 +30,8 @@ enum Rule {
     Replace,
     /// Lists of `KEY=value` are maps.
     Pairs,
+    /// A single value is a map with that context.
+    Build,
     /// Lists of names are maps with nothing below.
     Names,
     /// Lists of names are maps with a condition below.
@@ -205,11 +207,16 @@ fn rule(path: &[String]) -> Rule {
 
 fn service_rule(below: &[&str]) -> Rule {
     match below {
-        ["command" | "entrypoint" | "build"]
+        ["command" | "entrypoint"]
+        | ["x-muster", "jobs", _, "command"]
+        | ["build", "args" | "labels", _]
         | ["healthcheck", "test"]
         | ["x-muster", "domains"]
         | ["ulimits" | "environment" | "labels", _] => Rule::Replace,
         ["environment" | "labels" | "sysctls" | "annotations"] | ["deploy", "labels"] => Rule::Pairs,
+        ["build"] => Rule::Build,
+        ["build", "args" | "labels" | "additional_contexts"] => Rule::Pairs,
+        ["build", "extra_hosts"] => Rule::Hosts,
         ["networks"] => Rule::Names,
         ["depends_on"] => Rule::Dependencies,
         ["extra_hosts"] => Rule::Hosts,
@@ -258,6 +265,9 @@ fn in_one_syntax(node: &Arc<Node>, rule: Rule) -> Arc<Node> {
                 Value::Scalar(_) | Value::Map(_) => of(entry, &entry.value).into_iter().collect(),
             });
             Value::List(items.collect())
+        }
+        (Rule::Build, Value::Scalar(_)) => {
+            Value::Map(vec![Entry { key: "context".to_owned(), place: node.place, value: Arc::clone(node) }])
         }
         (Rule::Once | Rule::Paths, Value::Scalar(_)) => Value::List(vec![Arc::clone(node)]),
         _ => return Arc::clone(node),

@@ -9,8 +9,8 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 7] =
-    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths", "domains"];
+const SERVICE_KEYS: [&str; 8] =
+    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths", "domains", "jobs"];
 
 /// Whether paths of hosts are allowed; read before mounts are.
 pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) -> bool {
@@ -21,8 +21,8 @@ pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) ->
 /// `x-muster:` at the top.
 pub(super) fn top(at: &At, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
-        if key != "allow_host_paths" {
-            unsupported(&value, &key, &[], &["allow_host_paths"], problems);
+        if key != "allow_host_paths" && key != "build" {
+            unsupported(&value, &key, &[], &["allow_host_paths", "build"], problems);
         }
     }
 }
@@ -52,7 +52,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" | "domains" => {}
+            "allow_host_paths" | "domains" | "jobs" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }

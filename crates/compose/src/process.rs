@@ -36,28 +36,21 @@ pub(super) fn read(key: &str, value: &At, draft: &mut Draft, problems: &mut Prob
     true
 }
 
-/// The image of a service.
+/// The image that a service names.
 pub(super) fn image(at: &At, problems: &mut Problems<'_>) -> Option<ImageRef> {
-    let build = at.get("build").filter(|build| !build.is_null());
-    let Some(value) = at.get("image").filter(|value| !value.is_null()) else {
-        match build {
-            Some(build) => {
-                let text = "building images is not supported; build the image elsewhere, push it to a registry, and name it under image:";
-                problems.error(&build, text);
-            }
-            None => problems.error(at, "has no image"),
+    let is_built = at.get("build").is_some_and(|build| !build.is_null());
+    let Some(value) = at.get("image").filter(|value| !(value.is_null() || is_built && value.is_off())) else {
+        if !is_built {
+            problems.error(at, "has no image");
         }
         return None;
     };
-    if let Some(build) = build {
-        problems.warn(&build, "ignored: the image is pulled, not built");
-    }
     let text = value.text(problems)?;
     text.parse().map_err(|error: model::service::InvalidImage| problems.error(&value, error.to_string())).ok()
 }
 
 /// A text that is cut into words, or a list of words. An empty one takes away what the image has.
-fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String>> {
+pub(super) fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String>> {
     if at.is_list() {
         return Some(at.texts(problems));
     }
@@ -114,12 +107,9 @@ fn signal(at: &At, problems: &mut Problems<'_>) -> Option<String> {
 fn pull(at: &At, problems: &mut Problems<'_>) -> Pull {
     let text = at.text(problems).unwrap_or_default();
     match text.as_str() {
-        "missing" | "if_not_present" => {}
+        "missing" | "if_not_present" | "build" => {}
         "always" => return Pull::Always,
         "never" => return Pull::Never,
-        "build" => {
-            problems.error(at, "building images is not supported; push the image and use always or missing")
-        }
         _ if matches!(text.as_str(), "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
             problems.warn(at, "treated as always: hosts do not track the age of images");
             return Pull::Always;

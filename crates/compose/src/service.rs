@@ -228,6 +228,7 @@ fn finished(
         one_shot: draft.one_shot,
         host_access: false,
         image_pins: std::collections::BTreeMap::new(),
+        jobs: super::jobs::read(at, problems),
     };
     spec.domains = super::domains::read(at, &spec, problems);
     Read {

@@ -7,6 +7,7 @@ use model::service::ContainerSpec;
 
 use super::*;
 
+mod building;
 mod examples;
 mod features;
 mod hostile;

@@ -9,7 +9,7 @@ use super::environment::EnvFiles;
 use super::problem::Problems;
 use super::service::{Context, Read, check_name, service, unsupported};
 use super::walk::{At, shown};
-use super::{Input, MAX_SERVICES, Project, check, files, keys, muster, networks, read};
+use super::{Build, Input, MAX_SERVICES, Project, build, check, files, keys, muster, networks, read};
 
 /// The sections of a file, by key.
 #[derive(Default)]
@@ -54,7 +54,17 @@ pub(super) fn project(
         known.configs.insert(name.clone(), files::config(&name, &at, &context, problems));
     }
     super::link::services(&mut services, &mut known, problems);
-    check::project(name?, services, known, problems)
+    let mut project = check::project(name?, services, known, problems)?;
+    project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
+    for service in &mut project.services {
+        let at = sections.services.as_ref()?.get(&service.name)?;
+        service.build = build::read(&at, sections.secrets.as_ref(), &context, problems);
+        let default_name = format!("{}-{}", project.name, service.name).to_ascii_lowercase().parse();
+        if let (Some(Build { has_image: false, .. }), Ok(image)) = (&service.build, default_name) {
+            service.spec.container.image = image;
+        }
+    }
+    Some(project)
 }
 
 fn sections(root: &At, problems: &mut Problems<'_>) -> Sections {

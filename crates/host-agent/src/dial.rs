@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use outbound::proxy::Proxy;
@@ -69,18 +69,21 @@ impl std::fmt::Display for Endpoint {
 }
 
 /// A connection with HTTP on it.
-pub(crate) struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+pub(crate) struct Connection<B = Full<Bytes>> {
+    sender: SendRequest<B>,
     driver: JoinHandle<()>,
 }
 
-impl Drop for Connection {
+impl<B> Drop for Connection<B> {
     fn drop(&mut self) {
         self.driver.abort();
     }
 }
 
-impl Connection {
+impl<B> Connection<B>
+where
+    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
+{
     /// Connects; the error is a sentence for people.
     pub(crate) async fn open(endpoint: &Endpoint, tls: &Arc<ClientConfig>) -> Result<Self, String> {
         let tcp = match Proxy::from_env(&endpoint.host, endpoint.port)? {
@@ -108,7 +111,7 @@ impl Connection {
     pub(crate) async fn send(
         &mut self,
         endpoint: &Endpoint,
-        request: Request<Full<Bytes>>,
+        request: Request<B>,
     ) -> Result<Response<Incoming>, String> {
         self.sender.send_request(request).await.map_err(|error| http_words(endpoint, &error))
     }

@@ -101,6 +101,8 @@ pub(crate) struct Snapshot {
     pub(crate) sections: SectionHashes,
     /// Whether it works from the cache.
     pub(crate) from_cache: bool,
+    /// What the host works towards.
+    pub(crate) desired: Option<Arc<DesiredState>>,
     /// What was seen, for counters.
     pub(crate) actual: Option<Arc<Actual>>,
     /// What the engine says of itself.

@@ -5,7 +5,9 @@ mod apply;
 mod connect;
 mod create;
 pub mod events;
+pub mod exec;
 mod inspect;
+pub mod job;
 pub mod labels;
 mod list;
 pub mod logs;
@@ -16,6 +18,8 @@ mod spec;
 mod status;
 mod timestamp;
 mod trouble;
+mod tunnel;
+pub mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,6 +31,7 @@ use reconcile::{Container, ContainerState};
 
 pub use connect::{ApiVersion, EngineInfo};
 pub use observe::{Look, Observer};
+pub use pull::BuiltInRegistry;
 
 /// What an engine is used with.
 #[derive(Debug, Clone)]
@@ -67,9 +72,12 @@ pub struct Engine {
     docker: Docker,
     api: ApiVersion,
     options: EngineOptions,
+    registry: Option<std::sync::Arc<dyn BuiltInRegistry>>,
     images: Mutex<BTreeMap<String, LocalImage>>,
     /// Containers that were started, by identifier or name, and that no look has shown running or ended since.
     started: Mutex<BTreeSet<String>>,
+    /// Containers that are stopped for a backup.
+    held: Mutex<BTreeSet<String>>,
 }
 
 impl Engine {

@@ -98,6 +98,8 @@ ids! {
     SubscriptionId = "sub_";
     /// A log query.
     QueryId = "qry_";
+    /// A build or a job run.
+    TaskId = "tsk_";
     /// A connection, for logs.
     SessionId = "ses_";
 }

@@ -1,9 +1,204 @@
-//! builds.
+//! Image builds: `POST /projects/{project}/builds` starts those that a deployment needs, as tasks on a host. A
+//! deployment only names the digests of finished builds, so a failed build changes nothing that runs.
 
+pub(crate) mod resolve;
+
+use std::collections::BTreeMap;
+
+use api::tasks::TaskList;
+use api::uploads::DeployRequest;
+use axum::Json;
+use axum::extract::State;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use compose::SecretSource;
+use host_proto::Secret;
+use host_proto::desired::RegistryAuth;
+use host_proto::id::HostId;
+use host_proto::task::{BUILDS, Build, Source};
+use model::Role;
+use model::hosting::{FileKind, Host, HostMode, Task, TaskKind};
+use serde_json::json;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{HugeBody, PathPart};
+use store::hosting::tasks::{TaskFilter, TaskWrite};
 use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
-use crate::Context;
+use self::resolve::Needed;
+use crate::services::deploy::DeployError;
+use crate::services::routes::project_name;
+use crate::services::{Services, files};
+use crate::{Context, tasks};
+
+/// How long a build may take, including its wait for the builder.
+const TIMEOUT_MS: u64 = 2 * 3_600_000;
+/// Hosts with this label set to `true` are preferred as builders.
+const BUILDER_LABEL: &str = "builder";
+/// The most bytes of a build request: its Dockerfile, arguments and secrets.
+const MAX_REQUEST: usize = 8 << 20;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new()
+    OpenApiRouter::new().routes(routes!(start))
+}
+
+/// Starts the builds that a deployment needs. Unchanged images are not built again. Deploy with the returned IDs in
+/// `build.ids` once all have succeeded. Requires the operator role.
+#[utoipa::path(post, path = "/projects/{project}/builds", operation_id = "start_builds", tag = "services",
+    request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "One build for each image, running or finished.", body = TaskList)))]
+async fn start(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    HugeBody(body): HugeBody<DeployRequest>,
+) -> Result<Json<TaskList>, ApiError> {
+    caller.require(Role::Operator)?;
+    let (project, services) = (project_name(&name)?, &context.services);
+    let (wish, needed) = services.read_with_builds(&project, &body).await?;
+    let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
+    for needed in needed {
+        if let Some(task) = &needed.task {
+            builds.push(task.id.clone());
+            continue;
+        }
+        let archives = needed
+            .recipe
+            .sources()
+            .filter_map(|it| if let Source::Archive(it) = it { Some(it) } else { None });
+        let blobs: Vec<String> = archives.flatten().cloned().collect();
+        if let Some(blob) = context.store.missing_content(blobs.clone()).await?.first() {
+            return Err(
+                DeployError::Input(format!("blob {blob} was not uploaded; upload it and try again")).into()
+            );
+        }
+        let host = services.builder(&project, wish.compose.builder.host.as_deref()).await?;
+        let names = [project.as_str(), &needed.service, &needed.fingerprint];
+        let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
+        (task.host_id, task.details.timeout_ms) = (Some(host), TIMEOUT_MS);
+        task.details.repository = Some(needed.repository.clone());
+        let request = services.build_request(&task, needed, &body).await?;
+        let after = json!({ "build": task.id, "service": task.service });
+        entries.push(caller.entry("build.start", format!("project/{project}")).with(None, Some(after)));
+        let (id, start) = (task.id.clone(), services.start_task(&task.id, &request)?);
+        writes.extend([TaskWrite::Create(Box::new(task)), TaskWrite::Blobs(id.clone(), blobs), start]);
+        builds.push(id);
+    }
+    services.write_tasks(&project, writes, entries).await?;
+    let mut found = Vec::new();
+    for id in builds {
+        found.extend(context.store.task(id).await?);
+    }
+    Ok(Json(tasks::routes::list_json(&context, &caller, &found).await?))
+}
+
+impl Services {
+    /// Chooses the host that builds: the named one, else a labelled one. Among equals it takes one with the
+    /// architecture of the project's hosts, then the last builder for its cache, then the one with the most memory.
+    async fn builder(&self, project: &str, named: Option<&str>) -> Result<HostId, DeployError> {
+        let filter = TaskFilter {
+            kinds: vec![TaskKind::Build],
+            project: Some(project.to_owned()),
+            ..TaskFilter::default()
+        };
+        let last =
+            self.store.tasks(filter).await?.into_iter().find(Task::has_succeeded).and_then(|it| it.host_id);
+        let (hosts, world) = (self.store.hosts().await?, self.store.project(project).await?);
+        let home = hosts.iter().find(|host| world.as_ref().is_some_and(|it| it.hosts().contains(&host.id)));
+        let is_labelled = |host: &Host| host.labels.get(BUILDER_LABEL).is_some_and(|it| it == "true");
+        let allowed = |host: &&Host| match named {
+            Some(name) => host.name == name,
+            None => host.mode == HostMode::Normal || (host.mode == HostMode::Cordoned && is_labelled(host)),
+        };
+        let able =
+            |host: &&Host| self.live.supports(&host.id, BUILDS) && !self.live.is_without_engine(&host.id);
+        let best = hosts.iter().filter(allowed).filter(able).max_by_key(|host| {
+            let same_arch = home.is_none_or(|it| it.facts.arch == host.facts.arch);
+            (is_labelled(host), same_arch, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
+        });
+        best.map(|it| it.id.clone()).ok_or_else(|| {
+            let which = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));
+            DeployError::Refused(vec![format!(
+                "{which}; a builder must be online, with Docker running and a current agent (see muster hosts list)"
+            )])
+        })
+    }
+
+    async fn build_request(
+        &self,
+        task: &Task,
+        needed: Needed,
+        body: &DeployRequest,
+    ) -> Result<Build, DeployError> {
+        let Needed { recipe, repository, build, .. } = needed;
+        let mut secrets = BTreeMap::new();
+        for (id, source) in &build.secrets {
+            secrets.insert(id.clone(), self.build_secret(&task.project, source, body).await?);
+        }
+        // A builder gets only the credentials that this build can need. A remote Dockerfile is unknown.
+        let mentions = serde_json::to_string(&(&recipe, &repository)).unwrap_or_default();
+        let is_remote = matches!(recipe.context, Source::Remote(_));
+        let needs =
+            |it: &RegistryAuth| is_remote || it.is_for("docker.io") || mentions.contains(&it.registry);
+        let auth = self.credentials(self.store.registries().await?).into_iter().filter(needs).collect();
+        if mentions.len() + secrets.values().map(|it: &Secret| it.expose().len()).sum::<usize>() > MAX_REQUEST
+        {
+            let text = format!("{}: the Dockerfile, arguments and secrets exceed 8 MiB", task.service);
+            return Err(DeployError::Input(text));
+        }
+        let inputs = body.build.clone().unwrap_or_default();
+        Ok(Build {
+            id: task.id.clone(),
+            log_offset: 0,
+            timeout_ms: TIMEOUT_MS,
+            recipe,
+            secrets,
+            image: format!("{repository}:{}", task.id),
+            auth,
+            no_cache: build.no_cache || inputs.no_cache,
+            pull: build.pull || inputs.pull,
+        })
+    }
+
+    /// A build secret in base64.
+    async fn build_secret(
+        &self,
+        project: &str,
+        source: &SecretSource,
+        body: &DeployRequest,
+    ) -> Result<Secret, DeployError> {
+        let (value, missing) = match source {
+            SecretSource::File(path) => {
+                (body.secret_files.get(path).cloned(), format!("the file {path} was not given"))
+            }
+            SecretSource::Variable(name) => (
+                body.variables.get(name).map(|it| STANDARD.encode(it)),
+                format!("the variable {name} is not set"),
+            ),
+            SecretSource::Stored(name) => (
+                self.stored_secret(project, name).await?,
+                format!("set it with muster secrets set {project}/{name}"),
+            ),
+        };
+        value
+            .map(Secret::new)
+            .ok_or_else(|| DeployError::Input(format!("a build secret is missing: {missing}")))
+    }
+
+    async fn stored_secret(&self, project: &str, name: &str) -> Result<Option<String>, DeployError> {
+        let Some(world) = self.store.project(project).await? else { return Ok(None) };
+        let known = self.store.files_of(world.project.id).await?.into_iter();
+        let id = known
+            .filter(|it| it.kind == FileKind::Secret && it.name == name)
+            .map(|it| it.id)
+            .take(1)
+            .collect();
+        let Some((id, _, sealed)) = self.store.file_contents(id).await?.into_iter().next() else {
+            return Ok(None);
+        };
+        let bytes = self.sealer.open(&files::sealed_as(&id), &sealed).map_err(files::FileError::from)?;
+        Ok(Some(STANDARD.encode(bytes.as_slice())))
+    }
 }

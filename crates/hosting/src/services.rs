@@ -8,6 +8,7 @@ pub(crate) mod allocate;
 pub(crate) mod controller;
 pub(crate) mod deploy;
 pub(crate) mod files;
+mod job_runs;
 pub(crate) mod logs;
 mod reports;
 pub(crate) mod routes;
@@ -48,6 +49,7 @@ pub(crate) struct Services {
     pub(crate) networks: Subnet,
     pub(crate) mesh: Subnet,
     pub(crate) topology: topology::TopologyCache,
+    pub(crate) tasks: crate::tasks::Dispatcher,
     /// The history that generations count in, of each host that has none of its own (R31).
     epoch: String,
     /// What services wait for, as of the last look.
@@ -121,6 +123,7 @@ impl Services {
             networks: ranges.networks,
             mesh: ranges.mesh,
             topology: topology::TopologyCache::default(),
+            tasks: crate::tasks::Dispatcher::default(),
             epoch,
             waits: Mutex::default(),
             unplaced: Mutex::default(),

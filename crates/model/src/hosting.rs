@@ -8,6 +8,7 @@ pub mod ingress;
 mod mesh;
 mod project;
 mod replica;
+mod task;
 mod world;
 
 pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
@@ -18,4 +19,5 @@ pub use project::{
     VolumePlace,
 };
 pub use replica::{Address, Phase, Replica};
+pub use task::{JobContainer, Task, TaskDetails, TaskKind};
 pub use world::{ProjectWorld, Wanted};

@@ -20,6 +20,7 @@ pub mod name;
 pub mod remote_config;
 pub mod replacement;
 pub mod restart;
+pub mod schedule;
 pub mod selector;
 pub mod service;
 pub mod state;

@@ -13,6 +13,7 @@ pub mod domain;
 pub mod health;
 mod host_access;
 pub mod image;
+pub mod job;
 pub mod limits;
 pub mod mount;
 pub mod net;
@@ -22,7 +23,9 @@ pub mod rollout;
 pub use health::{Check, Health};
 pub use host_access::HostAccess;
 pub use host_proto::desired::{EngineOverrides, VolumeOrigin};
+pub use host_proto::task::BUILT_IN_REGISTRY;
 pub use image::{ImageRef, InvalidImage, Pull, is_registry};
+pub use job::{JobSpec, Overlap};
 pub use limits::{Logging, Resources, Restart, Security, Stop, Ulimit};
 pub use mount::{FileAccess, Mount, MountSource};
 pub use net::{Attachment, ExtraHost, HostAddress, Port, Protocol};
@@ -77,6 +80,9 @@ pub struct ServiceSpec {
     /// local image under the id of its host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_pins: BTreeMap<String, String>,
+    /// Its jobs, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub jobs: BTreeMap<String, JobSpec>,
 }
 
 /// What each replica of a service is.

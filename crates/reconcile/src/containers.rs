@@ -92,6 +92,7 @@ fn replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>)
         (_, Some(container)) if container.spec_hash != spec.spec_hash => {
             make::create(planner, spec, grouped, Some(container));
         }
+        (DesiredRun::Job, Some(_)) => {}
         (DesiredRun::Stopped, Some(container)) => stop(planner, spec, container),
         (DesiredRun::Running, Some(container)) => run(planner, spec, container, grouped),
     }

@@ -103,7 +103,7 @@ pub fn reports(sight: &Sight<'_>) -> Option<Vec<ReplicaReport>> {
         }
     }
     for spec in specs.into_values() {
-        let wanted = matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped);
+        let wanted = matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job);
         if wanted && !reports.contains_key(&spec.replica_id) {
             reports.insert(&spec.replica_id, without_container(sight, spec));
         }

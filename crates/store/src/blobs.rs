@@ -42,7 +42,7 @@ impl Store {
         .await
     }
 
-    /// A blob, if a replica on this host needs it.
+    /// A blob, if a replica or a build on this host needs it.
     pub async fn content_for_host(
         &self,
         sha256: String,
@@ -51,7 +51,9 @@ impl Store {
         self.read(move |reader| {
             let sql = "SELECT key_id, ciphertext FROM content_blob WHERE sha256 = $1 AND EXISTS (
                            SELECT 1 FROM release_blob b JOIN replica r ON r.release_id = b.release_id
-                           WHERE b.sha256 = $1 AND r.host_id = $2)";
+                           WHERE b.sha256 = $1 AND r.host_id = $2
+                           UNION ALL SELECT 1 FROM task_blob b JOIN task t ON t.id = b.task_id
+                           WHERE b.sha256 = $1 AND t.host_id = $2)";
             let row =
                 |row: &rusqlite::Row<'_>| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? });
             Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), row).optional()?)

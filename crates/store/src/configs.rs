@@ -121,8 +121,9 @@ impl Store {
                 return Ok(Changed::Meanwhile);
             }
             let pinned = db.conn.query_row(
-                "SELECT count(*) FROM agent_override o JOIN config_revision r ON r.id = o.revision_id
-                 WHERE r.config_id = ?1",
+                "SELECT count(*) FROM (SELECT revision_id FROM agent_override
+                     UNION ALL SELECT previous_revision FROM assignment_grant) o
+                 JOIN config_revision r ON r.id = o.revision_id WHERE r.config_id = ?1",
                 [found.id.0],
                 |row| row.get::<_, i64>(0),
             )?;

@@ -46,7 +46,7 @@ const HOMES: &[Home] = &[
     },
     Home {
         dependency: "yawc",
-        crates: &["outbound", "opamp-client", "opamp-server", "host-agent", "hosting", "bench", "testkit"],
+        crates: &["outbound", "opamp-client", "opamp-server", "host-agent", "hosting", "api", "bench", "testkit"],
         why: "WebSocket is spoken by the protocols' shells, the load harness and test peers",
     },
     Home {

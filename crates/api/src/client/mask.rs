@@ -23,8 +23,11 @@ fn mask(value: &mut Value) {
         Value::Object(fields) => {
             // A Compose file: passwords often stand in it.
             let is_file = fields.len() == 2 && fields.contains_key("name");
+            let is_webhook = fields.contains_key("events");
             for (name, value) in fields {
                 match (name.as_str(), &mut *value) {
+                    ("url", _) if is_webhook => *value = "***".into(),
+                    ("secret", Value::String(_)) => *value = "***".into(),
                     ("text", Value::String(_)) if is_file => *value = "***".into(),
                     (name, Value::String(_)) if SECRET.contains(&name) => *value = "***".into(),
                     (name, Value::Object(inner)) if SECRETS.contains(&name) => {

@@ -36,6 +36,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         one_shot: false,
         host_access: false,
         image_pins: BTreeMap::new(),
+        jobs: BTreeMap::new(),
         shared: Shared {
             networks: vec![NetworkSpec {
                 name: "default".to_owned(),

@@ -22,7 +22,7 @@ fn every_refused_key_of_a_service_says_why() {
 fn refusals_have_file_line_column_and_path_and_cause_no_further_errors() {
     let text = "services:
   web:
-    build: .
+    build: [.]
   db:
     image: postgres:17
     depends_on: [web]
@@ -34,8 +34,7 @@ networks:
 extra: 1
 ";
     let expected = [
-        "compose.yaml:3:5: error: services.web.build: building images is not supported; build the image elsewhere, push it \
-         to a registry, and name it under image:",
+        "compose.yaml:3:5: error: services.web.build: must be a string, not a list",
         "compose.yaml:7:5: error: services.db.restrat: unknown key \"restrat\"; did you mean restart?",
         "compose.yaml:11:21: error: networks.front.ipam.config[0]: invalid subnet \"10.0.0/24\"; write one like \
          172.20.0.0/24, from /8 to /30",

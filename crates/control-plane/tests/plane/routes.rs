@@ -71,6 +71,10 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/assignments/{id}/resume", Operator, json!({})),
         ("POST", "/assignments/{id}/abort", Operator, json!({})),
         ("GET", "/assignments/{id}/agents", Viewer, none.clone()),
+        ("POST", "/assignments/{id}/approve", Operator, none.clone()),
+        ("GET", "/assignments/{id}/timeline", Viewer, none.clone()),
+        ("GET", "/agents/{uid}/pipelines", Viewer, none.clone()),
+        ("GET", "/configs/{name}/pipelines", Viewer, none.clone()),
         ("PUT", "/agents/{uid}/config", Operator, json!({ "config": "not-there" })),
         ("DELETE", "/agents/{uid}/config", Operator, none.clone()),
         ("GET", "/agents/{uid}/labels", Viewer, none.clone()),
@@ -97,6 +101,11 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
 /// The same for trust, restarts and custom messages.
 fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
     vec![
+        ("GET", "/webhooks", Admin, Value::Null),
+        ("POST", "/webhooks", Admin, json!({ "name": "", "url": "" })),
+        ("DELETE", "/webhooks/{name}", Admin, Value::Null),
+        ("POST", "/webhooks/{name}/test", Admin, Value::Null),
+        ("GET", "/webhooks/{name}/deliveries", Admin, Value::Null),
         ("GET", "/trust", Viewer, Value::Null),
         ("PATCH", "/trust/policy", Admin, json!({})),
         ("POST", "/trust/rules", Admin, json!({ "name": "a", "origin": "token", "selector": "" })),
@@ -136,6 +145,13 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     let none = Value::Null;
     let compose = json!({ "files": [{ "name": "c.yaml", "text": "services: {web: {image: nginx}}" }] });
     vec![
+        ("POST", "/projects/{project}/builds", Operator, compose.clone()),
+        ("POST", "/projects/{project}/services/{service}/runs", Operator, json!({})),
+        ("GET", "/jobs", Viewer, none.clone()),
+        ("GET", "/tasks", Viewer, none.clone()),
+        ("GET", "/tasks/{id}", Viewer, none.clone()),
+        ("GET", "/tasks/{id}/log", Operator, none.clone()),
+        ("POST", "/tasks/{id}/cancel", Operator, none.clone()),
         ("POST", "/blobs/missing", Operator, json!({ "items": [] })),
         ("PUT", "/blobs/{sha256}", Operator, none.clone()),
         ("GET", "/hosts", Viewer, none.clone()),
@@ -154,6 +170,13 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/hosts/{host}/undrain", Operator, none.clone()),
         ("POST", "/hosts/{host}/failover", Operator, none.clone()),
         ("POST", "/hosts/{host}/fence", Admin, json!({})),
+        ("GET", "/services/{project}/{service}/stream", Operator, none.clone()),
+        ("PUT", "/agent-binaries/{sha256}", Admin, none.clone()),
+        ("GET", "/host-upgrades", Viewer, none.clone()),
+        ("POST", "/host-upgrades", Admin, json!({})),
+        ("GET", "/host-upgrades/{id}", Viewer, none.clone()),
+        ("POST", "/host-upgrades/{id}/cancel", Admin, none.clone()),
+        ("GET", "/supervisor/install", Viewer, none.clone()),
         ("GET", "/join-tokens", Viewer, none.clone()),
         ("POST", "/join-tokens", Operator, json!({})),
         ("DELETE", "/join-tokens/{id}", Operator, none.clone()),
@@ -190,9 +213,34 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// The same for images, volumes and backups.
+fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    let none = Value::Null;
+    vec![
+        ("GET", "/images", Viewer, none.clone()),
+        ("DELETE", "/images", Operator, none.clone()),
+        ("POST", "/images/prune", Admin, json!({})),
+        ("GET", "/volumes", Viewer, none.clone()),
+        ("DELETE", "/volumes/{id}", Admin, none.clone()),
+        ("GET", "/backups", Viewer, none.clone()),
+        ("POST", "/backups", Operator, json!({ "project": "a", "volume": "b" })),
+        ("GET", "/backups/{id}", Viewer, none.clone()),
+        ("DELETE", "/backups/{id}", Admin, none.clone()),
+        ("PUT", "/backup-schedules", Operator, json!({ "project": "a", "volume": "b", "cron": "@daily" })),
+        ("DELETE", "/backup-schedules", Operator, none.clone()),
+        ("GET", "/restores", Viewer, none.clone()),
+        ("POST", "/restores", Operator, json!({})),
+        ("GET", "/restores/{id}", Viewer, none.clone()),
+        ("GET", "/backup-targets", Viewer, none.clone()),
+        ("PUT", "/backup-targets/{name}", Admin, json!({ "location": "", "access_key_id": "", "secret_access_key": "" })),
+        ("DELETE", "/backup-targets/{name}", Admin, none.clone()),
+        ("POST", "/backup-key/export", Admin, none),
+    ]
+}
+
 /// Every operation; the one that ends the session comes last.
 fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
-    hosting().into_iter().chain(offers()).chain(trust()).chain(table()).collect()
+    hosting().into_iter().chain(storage()).chain(offers()).chain(trust()).chain(table()).collect()
 }
 
 /// A credential: whose role, whether it is an API token, its text.

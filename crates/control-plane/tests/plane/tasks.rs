@@ -1,1 +1,87 @@
-//! tasks.
+//! The server's side of builds: requests are repeated until a result with its whole log is stored.
+
+use host_proto::join::JoinAnswer;
+use host_proto::task::{Build, Outcome, TaskLog, TaskResult};
+use host_proto::{Secret, ToAgent, ToServer};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use testkit::{Machine, Opening, SimHost, found};
+
+use crate::hosts::Api;
+use crate::world::World;
+
+fn request(context: &str, ids: &[&str]) -> Option<Value> {
+    let text = format!("x-muster: {{build: {{host: h1}}}}\nservices: {{web: {{build: '{context}'}}}}");
+    Some(json!({ "files": [{ "name": "compose.yaml", "text": text }], "build": { "ids": ids } }))
+}
+
+const GIT: &str = "https://git.example/shop.git";
+
+async fn connect(world: &World, name: &str, joined: &JoinAnswer, session_secret: Option<Secret>) -> SimHost {
+    let features = ["builds", "jobs"].map(str::to_owned).to_vec();
+    let opening = Opening { features, session_secret, ..Opening::default() };
+    SimHost::connect(world.console, joined.host_token.expose(), &Machine::named(name), opening).await
+}
+
+/// Obeys everything up to the next message about a task.
+async fn next_task_message(host: &mut SimHost) -> ToAgent {
+    loop {
+        let frame = host.next().await.unwrap();
+        match frame.body {
+            ToAgent::Build(_) | ToAgent::BuildCancel(_) | ToAgent::ResultAck(_) => return frame.body,
+            _ => host.obey(frame).await,
+        }
+    }
+}
+
+async fn next_build(host: &mut SimHost) -> Build {
+    match next_task_message(host).await {
+        ToAgent::Build(build) => *build,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_whole_log_and_the_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let (joined, other) = (api.join(&Machine::named("h1")).await, api.join(&Machine::named("h2")).await);
+    let (status, refused) = api.call("POST", "/projects/shop/builds", request(GIT, &[])).await;
+    assert!(status == StatusCode::CONFLICT && refused.to_string().contains("host h1 cannot build"), "{refused}");
+    let mut host = connect(&world, "h1", &joined, None).await;
+    let start = async || Some(api.call("POST", "/projects/shop/builds", request(GIT, &[])).await).filter(|it| it.0.is_success());
+    found("a builder", start).await;
+    let Build { id, log_offset: 0, .. } = next_build(&mut host).await else { panic!("the log begins at 0") };
+    let log = |offset, text: &str| ToServer::BuildLog(TaskLog { id: id.clone(), offset, text: text.to_owned() });
+    let result = |log_size, outcome| ToServer::BuildResult(TaskResult { id: id.clone(), log_size, outcome });
+    let (status, early) = api.call("POST", "/projects/shop/deployments", request(GIT, &[id.as_str()])).await;
+    assert!(status == StatusCode::CONFLICT && early.to_string().contains("not built"), "{early}");
+
+    let mut stranger = connect(&world, "h2", &other, None).await;
+    while stranger.seen.lock().unwrap().states.is_empty() {
+        let frame = stranger.next().await.unwrap();
+        stranger.obey(frame).await;
+    }
+    stranger.say(log(0, "forged")).await;
+    stranger.say(result(0, Outcome::default())).await;
+    assert!(matches!(next_task_message(&mut stranger).await, ToAgent::ResultAck(_)));
+
+    // The second piece is lost, so the result is not accepted yet.
+    for message in [log(0, "one\n"), log(8, "three\n"), result(14, Outcome::failed("no"))] {
+        host.say(message).await;
+    }
+    assert_eq!(next_build(&mut host).await.log_offset, 4);
+    let mut host = connect(&world, "h1", &joined, host.session_secret.clone()).await;
+    assert_eq!(next_build(&mut host).await.log_offset, 4, "a new connection gets the request too");
+    for message in [log(0, "one\ntwo\n"), log(8, "three\n"), result(14, Outcome::failed("no"))] {
+        host.say(message).await;
+    }
+    while !matches!(next_task_message(&mut host).await, ToAgent::ResultAck(_)) {}
+    let (_, read) = api.call("GET", &format!("/tasks/{id}/log?offset=2"), None).await;
+    assert_eq!((&read["text"], &read["complete"]), (&json!("e\ntwo\nthree\n"), &json!(true)));
+    assert_eq!((&read["task"]["state"], &read["task"]["error"]), (&json!("failed"), &json!("no")));
+    let (status, local) = api.call("POST", "/projects/shop/builds", request("/etc", &[])).await;
+    assert!(status == StatusCode::CONFLICT && local.to_string().contains("was not uploaded"), "{local}");
+    world.stop().await;
+}

@@ -44,7 +44,7 @@ pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option
     let signature =
         Signature::decode(&request.signature).map_err(|error| format!("invalid signature: {error}"))?;
     let key = signing_key(options, &signature)?;
-    if has_hash("/proc/self/exe".into(), &request.sha256).await {
+    if is_binary("/proc/self/exe".into(), request).await {
         return Ok(None);
     }
     let staged = staged_path(&program);
@@ -130,8 +130,13 @@ fn verify(path: &Path, sha256: &str, key: &PublicKey, signature: &Signature) -> 
     Ok(std::fs::set_permissions(path, Permissions::from_mode(0o755))?)
 }
 
-pub(super) async fn has_hash(path: PathBuf, sha256: &str) -> bool {
-    matches!(tokio::task::spawn_blocking(move || hash(&path, |_| ())).await, Ok(Ok(actual)) if actual == sha256)
+/// Whether a file is the binary of this upgrade.
+pub(super) async fn is_binary(path: PathBuf, request: &Upgrade) -> bool {
+    if !std::fs::metadata(&path).is_ok_and(|it| it.len() == request.size) {
+        return false;
+    }
+    let actual = tokio::task::spawn_blocking(move || hash(&path, |_| ())).await;
+    matches!(actual, Ok(Ok(actual)) if actual == request.sha256)
 }
 
 /// The SHA-256 of a file. `also` sees its content.

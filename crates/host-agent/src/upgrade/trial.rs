@@ -167,7 +167,7 @@ async fn recover(program: &Path, record: &Record) -> Result<(), String> {
             sleep(POLL).await;
         }
     }
-    match stage::has_hash(program.to_owned(), &record.request.sha256).await {
+    match stage::is_binary(program.to_owned(), &record.request).await {
         true => Ok(()),
         false => Err("the agent or its host restarted during the upgrade".to_owned()),
     }

@@ -16,12 +16,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::options::Options;
+use crate::registry::ServerRegistry;
 
 /// Makes connections, and keeps the present one.
 pub(crate) struct Engines {
     options: EngineOptions,
     files: Files,
     uploads: Uploads,
+    registry: Arc<ServerRegistry>,
     hints: Option<mpsc::Sender<Hint>>,
     present: Option<Present>,
     /// For tasks that read logs.
@@ -56,6 +58,7 @@ impl Engines {
             options: engine,
             files: Files::new(places),
             uploads,
+            registry: Arc::new(ServerRegistry(options.identity.clone())),
             hints: None,
             present: None,
             shared,
@@ -96,7 +99,7 @@ impl Engines {
         if self.present.is_some() && self.info.is_some() {
             return Ok(());
         }
-        let engine = Engine::connect(self.options.clone()).await?;
+        let engine = Engine::connect(self.options.clone()).await?.with_registry(self.registry.clone());
         self.info = Some(engine.info().await?);
         let engine = Arc::new(engine);
         if let Some(present) = &mut self.present {

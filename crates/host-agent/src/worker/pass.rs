@@ -373,6 +373,7 @@ impl Worker {
         let actual = running.actual.clone();
         self.parts.seen.send_modify(|snapshot| {
             snapshot.moving = unlisted;
+            snapshot.desired = self.wanted.as_ref().map(|it| it.state.clone());
             see(snapshot, seen, info);
             snapshot.actual = Some(actual);
         });

@@ -98,6 +98,7 @@ impl Observer {
         let ((), rest) =
             tokio::join!(self.look_closely(&mut containers, &look.suspects), find(&engine, missed));
         self.last = Some(containers.clone());
+        engine.mark_held(&mut containers);
         found.extend(rest);
         let images = found.keys().cloned().collect();
         self.engine.remember_images(found);
@@ -227,7 +228,7 @@ fn missed_but(desired: &DesiredState, made: &Made, known: &BTreeSet<String>) -> 
         let made = made.get(&spec.replica_id);
         let right =
             made.is_some_and(|(hash, state)| *hash == spec.spec_hash && *state != ContainerState::Dead);
-        !right && matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped)
+        !right && matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job)
     };
     let lacking = desired.replicas.iter().filter(lacks).map(|spec| (pull_name(&spec.image), &spec.image));
     lacking.filter(|(name, _)| !known.contains(name)).map(|(name, image)| (name, image.clone())).collect()

@@ -1,14 +1,16 @@
 //! Images: looked for by what a state names them, pulled by digest (R44) with the credential of their registry, and removed
 //! one by one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::auth::DockerCredentials;
 use bollard::models::CreateImageInfo;
 use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
 use futures_util::StreamExt;
-use host_proto::desired::{Image, Registry};
+use host_proto::desired::{Image, Registry, RegistryAuth};
 use host_proto::report::ResolvedImage;
+use host_proto::task::BUILT_IN_REGISTRY;
 use reconcile::Trouble;
 use reconcile::images::{Reference, pull_name};
 
@@ -22,11 +24,43 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// Longest pull: an image of several gigabytes over a slow line.
 const WHOLE: Duration = Duration::from_secs(3600);
 
+/// The registry of the host's server.
+pub trait BuiltInRegistry: std::fmt::Debug + Send + Sync {
+    /// Its address, and the host's credential for it.
+    fn credential(&self) -> std::io::Result<RegistryAuth>;
+    /// Makes the engine trust its certificate.
+    fn trust(&self) -> std::io::Result<()>;
+}
+
 impl Engine {
+    /// The engine with access to the built-in registry.
+    pub fn with_registry(self, registry: Arc<dyn BuiltInRegistry>) -> Self {
+        Self { registry: Some(registry), ..self }
+    }
+
+    /// An image name with the real address of the built-in registry.
+    fn engine_name(&self, name: &str) -> String {
+        let path = name.strip_prefix(BUILT_IN_REGISTRY).filter(|it| it.starts_with('/'));
+        let real = path.and_then(|path| Some(self.registry.as_ref()?.credential().ok()?.registry + path));
+        real.unwrap_or_else(|| name.to_owned())
+    }
+
+    /// The credentials of a state, after the host's own if `wanted` is the built-in registry.
+    fn with_own_credential(&self, registry: &Registry, wanted: &str) -> Result<Registry, Trouble> {
+        let mut registry = registry.clone();
+        if let Some(own) = &self.registry
+            && let Some(credential) = own.credential().ok().filter(|it| it.is_for(wanted))
+        {
+            own.trust().map_err(|error| retry(format!("pull: {error}")))?;
+            registry.auth.insert(0, credential);
+        }
+        Ok(registry)
+    }
+
     /// What an image is known by on this host: its name with the digest, or its id when it was made here. `None` when it is
     /// not there.
     pub(super) async fn find_image(&self, image: &Image) -> Option<super::LocalImage> {
-        for name in [pull_name(image)].into_iter().chain(image.digest.clone()) {
+        for name in [self.engine_name(&pull_name(image))].into_iter().chain(image.digest.clone()) {
             if let Ok(found) = within(LOOK, "inspect image", self.docker.inspect_image(&name)).await {
                 return Some((name, found.config.unwrap_or_default()));
             }
@@ -40,7 +74,7 @@ impl Engine {
         // The engine lists Docker Hub's repositories by their short names.
         let short =
             |name: &str| name.trim_start_matches("docker.io/").trim_start_matches("library/").to_owned();
-        let repository = short(&Reference::parse(reference).name);
+        let repository = short(&Reference::parse(&self.engine_name(reference)).name);
         let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
         let digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
         Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
@@ -54,7 +88,7 @@ impl Engine {
         platform: Option<&str>,
         mut progress: impl FnMut(&str) + Send,
     ) -> Result<(), Trouble> {
-        let reference = Reference::parse(name);
+        let reference = Reference::parse(&self.engine_name(name));
         let tag =
             reference.digest.clone().or_else(|| reference.tag.clone()).unwrap_or_else(|| "latest".to_owned());
         let options = CreateImageOptions {
@@ -63,7 +97,7 @@ impl Engine {
             platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
-        let credentials = credentials(registry, &reference.registry);
+        let credentials = credentials(&self.with_own_credential(registry, &reference.registry)?, &reference.registry);
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));
         let all = async {
             loop {
@@ -82,7 +116,8 @@ impl Engine {
 
     /// Removes an image that nothing uses; one that something uses stays, and that is an error.
     pub async fn remove_image(&self, name: &str) -> Result<(), Trouble> {
-        let call = self.docker.remove_image(name, None::<RemoveImageOptions>, None);
+        let name = self.engine_name(name);
+        let call = self.docker.remove_image(&name, None::<RemoveImageOptions>, None);
         match tokio::time::timeout(REMOVE, call).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if status_of(&error) == Some(404) => Ok(()),
@@ -117,7 +152,6 @@ fn credentials(registry: &Registry, wanted: &str) -> Option<DockerCredentials> {
 #[cfg(test)]
 mod tests {
     use host_proto::Secret;
-    use host_proto::desired::RegistryAuth;
 
     use super::*;
 

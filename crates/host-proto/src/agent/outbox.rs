@@ -34,6 +34,10 @@ impl Outbox {
             ToServer::StateApplied(_) | ToServer::ReplicaStatus(_) => self.states.push_back(frame),
             ToServer::LogsResult(_)
             | ToServer::LogsEnded(_)
+            | ToServer::BuildLog(_)
+            | ToServer::BuildResult(_)
+            | ToServer::JobLog(_)
+            | ToServer::JobResult(_)
             | ToServer::MaintenanceStatus(_)
             | ToServer::HostLogsTail(_) => {
                 if self.results.len() < MAX_RESULTS {

@@ -121,6 +121,8 @@ pub enum DesiredRun {
     Running,
     /// It exists and does not run.
     Stopped,
+    /// It exists. Only a `job` request starts it, and only once.
+    Job,
     /// It does not exist.
     Absent,
     /// A later version's word: left as it is.

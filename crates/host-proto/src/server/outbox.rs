@@ -29,6 +29,11 @@ impl Outbox {
         match frame.body {
             ToAgent::LogsQuery(_)
             | ToAgent::LogsCancel(_)
+            | ToAgent::Build(_)
+            | ToAgent::BuildCancel(_)
+            | ToAgent::Job(_)
+            | ToAgent::JobCancel(_)
+            | ToAgent::ResultAck(_)
             | ToAgent::Maintenance(_)
             | ToAgent::LogsSubscribe(_)
             | ToAgent::LogsAck(_)

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Makes this machine a host of the control plane at @URL@: fetches its agent, checks it, joins, and starts it.
 # Usage: sh muster-join.sh JOIN-TOKEN [options of "muster agent join"]
+#        sh muster-join.sh --supervisor [options of "muster supervisor install"]
 set -eu
 
 url='@URL@'
@@ -57,6 +58,11 @@ else
       ;;
   esac
   mv -f "$new" "$into/muster"
+fi
+
+if [ "$token" = --supervisor ]; then
+  MUSTER_CA_PEM="$authority" "$into/muster" supervisor install "$@"
+  exit
 fi
 
 # The networks of all hosts are made of the same addresses, which the control plane chooses.

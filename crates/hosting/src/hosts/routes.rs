@@ -2,6 +2,7 @@
 
 mod endpoint;
 pub(crate) mod hosts;
+mod supervisor;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -18,6 +19,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(hosts::log))
         .routes(routes!(hosts::tokens, hosts::create_token))
         .routes(routes!(hosts::revoke_token))
+        .routes(routes!(supervisor::install))
 }
 
 /// The routes that host agents call.
@@ -26,6 +28,7 @@ pub fn host_endpoint() -> Router<Context> {
         .route(host_proto::join::JOIN_PATH, post(endpoint::join))
         .route(host_proto::join::CONNECT_PATH, get(endpoint::connect))
         .route(&format!("{}/{{sha256}}", host_proto::join::BLOBS_PATH), get(endpoint::blob))
+        .route(&format!("{}/{{sha256}}", host_proto::upgrade::DOWNLOAD_PATH), get(crate::upgrades::download))
         .route(INSTALL_PATH, get(endpoint::script))
         .route("/api/agent/v1/binary/{arch}", get(endpoint::binary))
 }

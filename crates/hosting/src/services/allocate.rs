@@ -28,7 +28,7 @@ struct Given {
 
 impl Services {
     /// The writes of what was decided.
-    pub(super) async fn allocated(
+    pub(crate) async fn allocated(
         &self,
         world: &ProjectWorld,
         hosts: &[HostView],
@@ -258,7 +258,7 @@ fn volume_place(
 
 /// The addresses on a host that replicas of a project have, and the fixed ones that its releases ask for.
 fn taken_addresses<'a>(world: &'a ProjectWorld, view: &'a HostView) -> impl Iterator<Item = Ipv4Addr> {
-    let here = world.replicas.iter().filter(|it| it.host_id == view.host.id).flat_map(|it| &it.addresses);
+    let here = world.containers().filter(|it| it.host_id == view.host.id).flat_map(|it| &it.addresses);
     let fixed =
         world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
     here.map(|it| it.ip).chain(fixed)

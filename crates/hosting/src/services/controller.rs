@@ -88,15 +88,16 @@ impl Services {
     async fn step(&self, id: &ProjectId) -> Result<Moved, StoreError> {
         let Some(world) = self.store.project(id.as_str()).await? else { return Ok(Moved::Waits(None)) };
         self.refresh_topology(Some(&world)).await?;
+        let Some(jobs) = self.step_jobs(&world).await? else { return Ok(Moved::On) };
         let changes = self.host_changes();
         let home = Wanted::at_home(&world, has_ports(&world));
         let mut hosts = self.host_views(&home).await?;
         let mut now = clock::now();
-        let mut step = scheduler::step(&world, &hosts, now);
+        let mut step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
         if step.looks_further {
             hosts = self.host_views(&home.everywhere()).await?;
             now = clock::now();
-            step = scheduler::step(&world, &hosts, now);
+            step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
         }
         self.ingress.hold_stops(&mut step, &world, now).await?;
         let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();

@@ -77,7 +77,7 @@ pub(crate) struct Given {
 
 impl Wish {
     /// Reads the request for a project.
-    pub(crate) fn read(project: &str, body: api::uploads::DeployRequest) -> Result<Self, DeployError> {
+    pub(crate) fn read(project: &str, body: &api::uploads::DeployRequest) -> Result<Self, DeployError> {
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         if files.is_empty() {
@@ -123,7 +123,7 @@ impl Wish {
             return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", large.name)));
         }
         let source = body.files.iter().map(|file| file.text.as_str()).collect::<Vec<_>>().join("\n---\n");
-        Ok(Self { compose, contents, stored, source, message: body.message, force: body.force, refusal })
+        Ok(Self { compose, contents, stored, source, message: body.message.clone(), force: body.force, refusal })
     }
 }
 
@@ -347,6 +347,7 @@ fn new_project(name: &str, now: UnixMillis) -> Result<ProjectWorld, StoreError> 
         services: Vec::new(),
         releases: BTreeMap::new(),
         replicas: Vec::new(),
+        jobs: Vec::new(),
         networks: Vec::new(),
         volumes: Vec::new(),
         deployment: None,

@@ -11,6 +11,7 @@ use server_base::http::problem::ApiError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+pub(crate) use self::projects::project_name;
 use super::deploy::DeployError;
 use crate::context::Context;
 

@@ -24,7 +24,7 @@ impl Services {
         };
         let files = self.contents(id, &projects).await?;
         let registries = self.credentials(registries);
-        let here = projects.iter().flat_map(|it| &it.replicas).filter(|it| it.host_id == *id);
+        let here = projects.iter().flat_map(ProjectWorld::containers).filter(|it| it.host_id == *id);
         let mut ways = Ways::default();
         for replica in here {
             match replica.phase {
@@ -55,7 +55,7 @@ impl Services {
     ) -> Result<BTreeMap<FileId, FileContent>, StoreError> {
         let mut wanted = BTreeSet::new();
         for project in projects {
-            for replica in project.replicas.iter().filter(|it| it.host_id == *host) {
+            for replica in project.containers().filter(|it| it.host_id == *host) {
                 wanted.extend(
                     project.release_of(replica).into_iter().flat_map(|it| it.files.values().cloned()),
                 );
@@ -85,7 +85,7 @@ impl Services {
         Ok(contents)
     }
 
-    fn credentials(&self, sealed: Vec<(RegistryCredential, SealedSecret)>) -> Vec<RegistryAuth> {
+    pub(crate) fn credentials(&self, sealed: Vec<(RegistryCredential, SealedSecret)>) -> Vec<RegistryAuth> {
         let mut all = Vec::new();
         for (credential, sealed) in sealed {
             let opened = self.sealer.open(&files::registry_sealed_as(&credential.registry), &sealed);

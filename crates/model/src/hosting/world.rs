@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId};
 
-use super::{Deployment, DeploymentState, NetworkPlace, Project, Release, Replica, Service, VolumePlace};
+use super::{Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service, VolumePlace};
 
 /// A project with all that belongs to it: what decisions look at, and what the database reads in one go.
 #[derive(Debug, Clone)]
@@ -17,6 +17,8 @@ pub struct ProjectWorld {
     pub releases: BTreeMap<ReleaseId, Release>,
     /// Its replicas.
     pub replicas: Vec<Replica>,
+    /// The containers of its job runs.
+    pub jobs: Vec<JobContainer>,
     /// The places of its networks.
     pub networks: Vec<NetworkPlace>,
     /// The places of its volumes.
@@ -70,6 +72,11 @@ impl ProjectWorld {
     /// The replicas of a service.
     pub fn replicas_of<'a>(&'a self, service: &'a ServiceId) -> impl Iterator<Item = &'a Replica> {
         self.replicas.iter().filter(move |replica| replica.service_id == *service)
+    }
+
+    /// Its replicas and the containers of its job runs.
+    pub fn containers(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().chain(self.jobs.iter().map(|it| &it.replica))
     }
 
     /// The service of a name.

@@ -19,6 +19,7 @@ fn small() -> ServiceSpec {
         one_shot: false,
         host_access: false,
         image_pins: BTreeMap::new(),
+        jobs: BTreeMap::new(),
         shared: Shared::default(),
     }
 }

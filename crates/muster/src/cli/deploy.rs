@@ -33,6 +33,18 @@ pub(crate) struct ComposeArgs {
     /// Exclude a path, such as ./data, from the upload of relative bind mounts (repeatable)
     #[arg(long, value_name = "PATH")]
     pub(crate) no_upload: Vec<String>,
+    /// Build every service that has build:, even if it is unchanged or names an image to pull
+    #[arg(long, conflicts_with = "no_build")]
+    pub(crate) build: bool,
+    /// Pull instead of building where a service has both image: and build:
+    #[arg(long)]
+    pub(crate) no_build: bool,
+    /// Build again, without cached layers
+    #[arg(long)]
+    pub(crate) no_cache: bool,
+    /// Build again, with the latest base images
+    #[arg(long)]
+    pub(crate) pull: bool,
 }
 
 /// Whether to wait for a deployment: yes, unless somebody says otherwise.

@@ -2,6 +2,7 @@
 //! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
 
 mod availability;
+mod build_context;
 mod builds;
 mod deploy;
 mod deployments;
@@ -20,6 +21,7 @@ mod secrets;
 mod services;
 mod sources;
 mod streams;
+mod tasks;
 mod uploads;
 mod volumes;
 

@@ -16,8 +16,9 @@ use super::openapi::operations;
 use super::problem::ApiError;
 
 /// The operations that compare versions, by their ids. The document says so of them.
-pub const VERSIONED: [&str; 13] = [
+pub const VERSIONED: [&str; 14] = [
     "abort_assignment",
+    "approve_stage",
     "change_assignment",
     "change_config",
     "change_host",

@@ -24,6 +24,11 @@ impl ApiError {
         Self { status, kind, detail, field: None, retry_after: None, problems: Vec::new() }
     }
 
+    /// What went wrong.
+    pub fn detail(&self) -> &str {
+        &self.detail
+    }
+
     /// 400: a query parameter or path part is wrong.
     pub fn parameter(field: impl Into<String>, detail: impl Into<String>) -> Self {
         let error = Self::new(StatusCode::BAD_REQUEST, "bad-parameter", detail.into());

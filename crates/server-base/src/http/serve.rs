@@ -138,7 +138,7 @@ where
         .map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
             noted.note();
             request.extensions_mut().insert(ConnectInfo(PeerAddress(peer)));
-            if request.method() != axum::http::Method::PUT {
+            if !matches!(request.method().as_str(), "PUT" | "PATCH" | "POST") {
                 return request.map(Body::new);
             }
             // An upload that makes progress is not idle, however long it takes.

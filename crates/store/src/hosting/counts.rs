@@ -52,7 +52,7 @@ impl Store {
             // What says no number runs once.
             let sql = "SELECT s.id, CASE WHEN l.id IS NULL THEN 0 
                            WHEN l.spec -> 'scale' ->> 'kind' = 'global' THEN coalesce(nullif(
-                               (SELECT count(DISTINCT host_id) FROM replica WHERE service_id = s.id), 0), 1)
+                               (SELECT count(DISTINCT host_id) FROM replica WHERE service_id = s.id AND job IS NULL), 0), 1)
                            ELSE coalesce(json_extract(l.spec, '$.scale.count'), 1) END
                  FROM service s LEFT JOIN service_release l ON l.id = s.current";
             let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, row.get(1)?));

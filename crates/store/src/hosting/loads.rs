@@ -128,7 +128,7 @@ pub(super) fn loads<P: Params + Copy>(
              JOIN service s ON s.id = r.service_id JOIN project p ON p.id = r.project_id
              JOIN service_release l ON l.id = r.release_id
              WHERE r.phase IN ('preparing', 'starting', 'serving') AND json_extract(l.spec, '$.ports') IS NOT NULL
-             AND {which}"
+             AND r.job IS NULL AND {which}"
         );
         let row = |row: &Row<'_>| {
             let its = HostPorts {

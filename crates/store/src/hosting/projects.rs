@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use model::hosting::{
-    Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, NetworkPlace, Phase,
+    Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer, NetworkPlace, Phase,
     Project, ProjectWorld, Release, Replica, Service, VolumePlace,
 };
 use model::service::{NetworkSpec, ServiceSpec, Shared};
@@ -164,8 +164,15 @@ pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorl
     let sql =
         "SELECT id, project_id, name, current, created_at FROM service WHERE project_id = ?1 ORDER BY name";
     let services = json::rows(&mut conn.prepare_cached(sql)?, [id], service)?;
-    let sql = format!("SELECT {REPLICA} FROM replica WHERE project_id = ?1 ORDER BY id");
-    let replicas = json::rows(&mut conn.prepare_cached(&sql)?, [id], replica)?;
+    let sql = format!("SELECT {REPLICA}, job FROM replica WHERE project_id = ?1 ORDER BY id");
+    let (mut replicas, mut jobs) = (Vec::new(), Vec::new());
+    let row = |row: &Row<'_>| Ok((replica(row)?, json::maybe(row, 11, "job")?));
+    for (replica, job) in json::rows(&mut conn.prepare_cached(&sql)?, [id], row)? {
+        match job {
+            Some((task_id, command)) => jobs.push(JobContainer { task_id, command, replica }),
+            None => replicas.push(replica),
+        }
+    }
     let sql =
         "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE project_id = ?1 ORDER BY id";
     let networks = json::rows(&mut conn.prepare_cached(sql)?, [id], network)?;
@@ -178,7 +185,7 @@ pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorl
     let deployment = json::first(&mut conn.prepare_cached(&sql)?, [id], deployment)?;
     let deployment = deployment.map(|it| with_items(conn, it)).transpose()?;
     let mut wanted: BTreeSet<&ReleaseId> = services.iter().filter_map(|it| it.current.as_ref()).collect();
-    wanted.extend(replicas.iter().map(|it| &it.release_id));
+    wanted.extend(replicas.iter().chain(jobs.iter().map(|it| &it.replica)).map(|it| &it.release_id));
     let items = deployment.iter().flat_map(|it| &it.items);
     wanted.extend(items.flat_map(|it| it.from.iter().chain(&it.to)));
     let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
@@ -190,7 +197,7 @@ pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorl
             releases.insert(id.clone(), release);
         }
     }
-    Ok(Some(ProjectWorld { project, services, releases, replicas, networks, volumes, deployment }))
+    Ok(Some(ProjectWorld { project, services, releases, replicas, jobs, networks, volumes, deployment }))
 }
 
 /// A release of before they kept what their networks and volumes are: what its project says of those, or where they have a

@@ -38,6 +38,7 @@ fn old_release(service: &Service, number: u8) -> Release {
             shared: Shared::default(),
             host_access: false,
             image_pins: Default::default(),
+            jobs: Default::default(),
             domains: Vec::new(),
             one_shot: false,
         },

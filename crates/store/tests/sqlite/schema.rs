@@ -19,6 +19,7 @@ const RELEASED: &[(u32, &str)] = &[
     (7, include_str!("../fixtures/schema-7.sql")),
     (8, include_str!("../fixtures/schema-8.sql")),
     (13, include_str!("../fixtures/schema-13.sql")),
+    (18, include_str!("../fixtures/schema-18.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
@@ -70,6 +71,26 @@ async fn secrets_rejections_and_rollout_batch_sizes_are_read_before_and_after_sc
     }
 }
 
+#[tokio::test]
+async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_soak() {
+    let directory = tempfile::tempdir().unwrap();
+    let conn = raw(directory.path());
+    conn.execute_batch(include_str!("../fixtures/schema-13.sql")).unwrap();
+    conn.execute_batch(
+        "UPDATE assignment SET state = 'rolling', settled_revision = NULL, target_revision = 1, batches = 1;
+         DELETE FROM assignment_grant;
+         INSERT INTO assignment_grant VALUES (1, x'01010101010101010101010101010101', 1, 1, 1, 0, 5)",
+    )
+    .unwrap();
+    drop(conn);
+    let store = open(directory.path());
+    let one = store.assignments().await.unwrap().remove(0);
+    assert!(one.rollout_strategy.soaks(one.rollout_percent).0.is_zero());
+    assert_eq!(one.strategy, Default::default());
+    let grant = model::Grant::new(model::RevisionId(1), 1, true, UnixMillis(5));
+    assert_eq!(store.grants().await.unwrap()[0].2, grant);
+}
+
 /// The schema of this build is the newest fixture's: a change to a released migration would be lost on old files.
 #[test]
 fn a_new_file_has_the_schema_of_the_newest_fixture() {
@@ -101,7 +122,7 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 13; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 18; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )

@@ -3,9 +3,9 @@
 use api::supervisor::SupervisorInstall;
 use axum::Json;
 use axum::extract::State;
-use model::user::Role;
-use server_base::http::auth::Caller;
-use server_base::http::error::ApiError;
+use model::Role;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
 
 use crate::context::Context;
 
@@ -19,7 +19,8 @@ pub(super) async fn install(
     caller.require(Role::Viewer)?;
     let command = tokio::task::spawn_blocking(move || {
         let about = &context.about;
-        let script = context.agents.command(&about.public_url, about.authority_pem.as_deref(), "--supervisor");
+        let script =
+            context.agents.command(&about.public_url, about.authority_pem.as_deref(), "--supervisor");
         format!("{script} --server '{}' --accept-remote-config", about.opamp_endpoint.replace('\'', "%27"))
     });
     Ok(Json(SupervisorInstall { command: command.await.map_err(|error| ApiError::internal(&error))? }))

@@ -18,7 +18,7 @@ use server_base::http::request::{HugeBody, Parameters, PathPart};
 
 use super::service_json;
 use crate::context::Context;
-use crate::services::deploy::{DeployError, Wish};
+use crate::services::deploy::DeployError;
 
 /// Lists projects with their services.
 #[utoipa::path(get, path = "/projects", operation_id = "list_projects", tag = "services",
@@ -59,9 +59,15 @@ pub(super) async fn plan(
     HugeBody(body): HugeBody<DeployRequest>,
 ) -> Result<Json<Plan>, ApiError> {
     let name = project_name(&name)?;
-    let wish = Wish::read(&name, body)?;
-    match context.services.plan(&name, &wish).await {
-        Ok(outline) => Ok(Json(outline.told())),
+    let planned = async {
+        let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
+        let mut plan = context.services.plan(&name, &wish).await?.told();
+        let pending = builds.iter().filter(|it| it.image().is_none());
+        plan.text.splice(0..0, pending.map(|it| format!("* {}: build {}", it.service, it.repository)));
+        Ok(plan)
+    };
+    match planned.await {
+        Ok(plan) => Ok(Json(plan)),
         // What cannot be worked out any further is a plan that would not begin.
         Err(DeployError::Refused(refusals)) => Ok(Json(Plan {
             project: name,
@@ -87,7 +93,11 @@ pub(super) async fn deploy(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
-    let wish = Wish::read(&name, body)?;
+    let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
+    if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
+        let text = format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
+        return Err(ApiError::conflict(text));
+    }
     let entry = caller.entry("project.deploy", format!("project/{name}"));
     let (_, deployment) = context.services.deploy(&name, &wish, &caller.name(), &entry).await?;
     begun(&context, deployment).await
@@ -120,7 +130,7 @@ pub(super) async fn remove(
         return begun(&context, Some(going.clone())).await;
     }
     let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
-    if deployment.is_none() && world.replicas.is_empty() && world.volumes.is_empty() {
+    if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() {
         context.store.remove_project(world.project.id, entry).await?;
         context.services.topology.invalidate();
         context.hub.projects_changed([name]);
@@ -211,7 +221,7 @@ pub(super) async fn begun(context: &Context, deployment: Option<Deployment>) -> 
     }
 }
 
-pub(super) fn project_name(name: &str) -> Result<String, ApiError> {
+pub(crate) fn project_name(name: &str) -> Result<String, ApiError> {
     if model::service::is_name(name) {
         return Ok(name.to_owned());
     }

@@ -1,8 +1,45 @@
-//! Commands.
+//! `muster builds`, and the builds of `muster deploy`.
 
+use api::Client;
+use api::uploads::DeployRequest;
+
+use super::tasks;
 use crate::cli::Global;
+use crate::cli::builds::{BuildsArgs, BuildsVerb};
+use crate::command::runtime;
 use crate::failure::Failure;
+use crate::output::{self, safe};
 
-pub(crate) fn builds(_args: crate::cli::builds::BuildsArgs, _global: &Global) -> Result<(), Failure> {
+/// Lists, shows, follows and cancels builds.
+pub(crate) fn builds(args: BuildsArgs, global: &Global) -> Result<(), Failure> {
+    let runtime = runtime()?;
+    let empty = "No builds yet. muster deploy builds the services that have build: in their Compose file.";
+    match args.verb {
+        BuildsVerb::List(args) => runtime.block_on(tasks::list("build", empty, &args, global)),
+        BuildsVerb::Show(args) => runtime.block_on(tasks::show(&args, global)),
+        BuildsVerb::Logs(args) => runtime.block_on(tasks::logs(&args, global)),
+        BuildsVerb::Cancel(args) => runtime.block_on(tasks::cancel(&args, global)),
+    }
+}
+
+/// Builds the images that a request lacks, with their logs on standard error, and adds the builds to the request.
+pub(super) async fn build_images(
+    client: &Client,
+    project: &str,
+    request: &mut DeployRequest,
+) -> Result<(), Failure> {
+    let builds = client.start_builds(project, request).await?.items;
+    let hint = match builds.len() {
+        1 => "Nothing was deployed.",
+        _ => "Nothing was deployed. Other builds continue, and the next deployment uses them.",
+    };
+    let followed = builds.iter().filter(|it| it.state != "succeeded").map(async |build| {
+        let (service, host) = (safe(&build.service), safe(build.host.as_deref().unwrap_or_default()));
+        output::note(&format!("building {service} on {host} ({})", build.id));
+        let ended = tasks::follow_as(client, &build.id, &format!("{service} | ")).await?;
+        tasks::require_success(&ended).map_err(|it| it.hint(hint))
+    });
+    futures_util::future::try_join_all(followed).await?;
+    request.build.get_or_insert_default().ids = builds.into_iter().map(|it| it.id).collect();
     Ok(())
 }

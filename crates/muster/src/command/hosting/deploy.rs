@@ -5,7 +5,7 @@ use api::uploads::DeployRequest;
 use api::{Client, ClientError};
 
 use super::sources::{self, Sources, wrong};
-use super::{deployments, limit, uploads};
+use super::{build_context, builds, deployments, limit, uploads};
 use crate::cli::{ComposeArgs, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
@@ -42,7 +42,13 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
     if !agree_as(args.consent, format, &plan, &text(&plan))? {
         return Ok(());
     }
-    uploads::send(&client, blobs).await?;
+    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
+    if !is_unchanged {
+        uploads::send(&client, blobs).await?;
+    }
+    if deploy.build.is_some() && !is_unchanged {
+        builds::build_images(&client, &project, &mut deploy).await?;
+    }
     let begun = client.deploy_request(&project, &deploy).await.map_err(of_files)?;
     let nothing = format!("project/{} is up to date: nothing to do", safe(&project));
     deployments::finish(&client, format, begun, &nothing, limit).await
@@ -58,10 +64,21 @@ async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
 
 /// The project's name, the request, and the blobs that it refers to.
 fn request(args: &ComposeArgs) -> Result<(String, DeployRequest, uploads::Blobs), Failure> {
-    let Sources { project, deploy, directory, binds } = sources::read(args)?;
-    let (uploads, blobs) = uploads::pack(&directory, &binds, &args.no_upload)?;
+    let Sources { project, deploy, directory, binds, builds } = sources::read(args)?;
+    let (uploads, mut blobs) = uploads::pack(&directory, &binds, &args.no_upload)?;
     let mut request = DeployRequest::from(deploy);
     (request.uploads, request.allow_host_access) = (uploads, args.allow_host_access);
+    let mut packer = build_context::Packer::default();
+    for (service, build) in builds {
+        let files = packer.add(&directory, &build).map_err(|error| {
+            Failure::new(Kind::Content, safe(&format!("cannot read the build context of {service}: {error}")))
+        })?;
+        let inputs = request.build.get_or_insert_default();
+        inputs.services.insert(service, files);
+        (inputs.always, inputs.never, inputs.no_cache, inputs.pull) =
+            (args.build, args.no_build, args.no_cache, args.pull);
+    }
+    blobs.append(&mut packer.blobs);
     Ok((project, request, blobs))
 }
 

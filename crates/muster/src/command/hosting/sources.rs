@@ -35,6 +35,8 @@ pub(super) struct Sources {
     pub(super) directory: PathBuf,
     /// The sources of relative bind mounts, from the project directory.
     pub(super) binds: BTreeSet<String>,
+    /// The services that are built.
+    pub(super) builds: BTreeMap<String, compose::Build>,
 }
 
 /// Reads what the flags mean.
@@ -62,7 +64,7 @@ pub(super) fn read(args: &ComposeArgs) -> Result<Sources, Failure> {
     if let Some(list) = named("COMPOSE_PROFILES").filter(|_| args.profile.is_empty()) {
         reading.profiles = reading.of_environment(project.as_deref(), &list);
     }
-    reading.finish(project.as_deref(), args.force)
+    reading.finish(project.as_deref(), args)
 }
 
 /// The files of `--file`, else those of `COMPOSE_FILE`, else the default ones.
@@ -123,7 +125,7 @@ fn taken(source: impl Read, what: &str, limit: u64) -> Result<Vec<u8>, Failure> 
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in a legacy encoding.
-fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
+pub(super) fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
     let invalid = |cause: String| {
         Failure::new(Kind::Content, format!("{}:{cause}; save the file as UTF-8", safe(what)))
     };
@@ -259,11 +261,11 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    fn finish(&self, project: Option<&str>, force: bool) -> Result<Sources, Failure> {
+    fn finish(&self, project: Option<&str>, args: &ComposeArgs) -> Result<Sources, Failure> {
         let mut deploy = Deploy {
             files: self.files.to_vec(),
             profiles: self.profiles.clone(),
-            force,
+            force: args.force,
             ..Deploy::default()
         };
         let references = self.with(project, compose::references);
@@ -282,6 +284,17 @@ impl Reading<'_> {
         });
         let mut names = self.known.asked.borrow().clone();
         names.extend(of_secrets);
+        let builds = self.builds(&read.services, args);
+        for source in builds.values().flat_map(|it| it.secrets.values()) {
+            match source {
+                SecretSource::Variable(name) => drop(names.insert(name.clone())),
+                SecretSource::File(path) => {
+                    let bytes = content(&self.texts.path(path), path, MAX_CONTENT)?;
+                    deploy.secret_files.insert(path.clone(), STANDARD.encode(bytes));
+                }
+                SecretSource::Stored(_) => {}
+            }
+        }
         deploy.variables =
             names.into_iter().filter_map(|name| Some((name.clone(), self.known.peek(&name)?))).collect();
         let mounts = read.services.iter().flat_map(|service| &service.spec.container.mounts);
@@ -289,7 +302,18 @@ impl Reading<'_> {
             .filter_map(|mount| mount.bind_subpath())
             .map(model::service::bind::relative_path)
             .collect();
-        Ok(Sources { project: read.name, deploy, directory: self.texts.directory.to_owned(), binds })
+        Ok(Sources { project: read.name, deploy, directory: self.texts.directory.to_owned(), binds, builds })
+    }
+
+    /// The services to build. One that names an image is pulled if its source is not on this machine.
+    fn builds(&self, services: &[compose::Service], args: &ComposeArgs) -> BTreeMap<String, compose::Build> {
+        let has_source = |it: &compose::Build| {
+            super::build_context::dockerfile(self.texts.directory, it).is_none_or(|path| path.exists())
+        };
+        let wanted = |it: &compose::Build| {
+            it.is_wanted(args.build, args.no_build) && (!it.has_image || args.build || has_source(it))
+        };
+        services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone().filter(wanted)?))).collect()
     }
 
     /// The environment names profiles for many projects at once: those that this one does not have are told and left out.

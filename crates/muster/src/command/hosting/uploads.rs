@@ -175,9 +175,12 @@ pub(super) async fn send(client: &Client, mut blobs: Blobs) -> Result<(), Failur
     let total: usize = missing.iter().map(|(_, content)| content.len()).sum();
     let (mut progress, mut sent) = (Shown::new(), 0);
     for (sha256, content) in missing {
+        let before = sent;
         sent += content.len();
         client.put_blob(&sha256, content).await?;
-        progress.show(&format!("uploaded {} of {} KiB", sent.div_ceil(1024), total.div_ceil(1024)));
+        if sent * 10 / total.max(1) > before * 10 / total.max(1) {
+            progress.show(&format!("uploaded {} of {} KiB", sent.div_ceil(1024), total.div_ceil(1024)));
+        }
     }
     Ok(())
 }

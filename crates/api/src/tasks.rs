@@ -1,0 +1,82 @@
+//! /api/v1/tasks: builds, job runs, backups and restores, with their logs.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A build, a job run, a backup or a restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Task {
+    /// Its ID.
+    pub id: String,
+    /// `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`.
+    pub kind: String,
+    /// The project's name.
+    pub project: String,
+    /// The service's name.
+    pub service: String,
+    /// The name of the job or volume; absent for builds and ad hoc commands.
+    pub name: Option<String>,
+    /// The host's name, once one is chosen.
+    pub host: Option<String>,
+    /// `queued`, `running`, `succeeded`, `failed`, `cancelled`, `timed_out`, `lost` or `skipped`.
+    pub state: String,
+    /// Cancellation was requested, and the host has not confirmed it.
+    pub cancelling: bool,
+    /// A job's command; absent if it is the service's, and for viewers.
+    pub command: Option<Vec<String>>,
+    /// A job's exit code.
+    pub exit_code: Option<i64>,
+    /// Why it did not succeed.
+    pub error: Option<String>,
+    /// The image that a build pushed, by digest.
+    pub image: Option<String>,
+    /// Who started it.
+    pub created_by: String,
+    /// When it was created (RFC 3339).
+    pub created_at: String,
+    /// When it was handed to its host.
+    pub started_at: Option<String>,
+    /// When it ended.
+    pub finished_at: Option<String>,
+}
+
+/// A list of tasks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TaskList {
+    /// The tasks.
+    pub items: Vec<Task>,
+    /// The `before` value for the next page.
+    pub next: Option<String>,
+}
+
+/// A piece of a task's log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TaskLog {
+    /// The text from the requested offset; at most about 1 MiB.
+    pub text: String,
+    /// The `offset` value for the next piece.
+    pub next_offset: u64,
+    /// The task has ended and this is the end of its log.
+    pub complete: bool,
+    /// The task.
+    pub task: Task,
+}
+
+/// Filters of `GET /tasks`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskQuery {
+    /// Comma-separated kinds.
+    pub kind: Option<String>,
+    /// The project's name.
+    pub project: Option<String>,
+    /// The service's name.
+    pub service: Option<String>,
+    /// The job's name.
+    pub name: Option<String>,
+    /// Maximum number of results.
+    pub limit: Option<u32>,
+}

@@ -1,0 +1,94 @@
+//! `.dockerignore`: patterns from the root of the context, of which the last one that matches a path or a parent decides.
+
+use std::path::Path;
+
+use globset::{GlobBuilder, GlobMatcher};
+
+/// The rules of one file.
+#[derive(Debug, Default)]
+pub struct Ignore(Vec<Rule>);
+
+#[derive(Debug)]
+struct Rule {
+    glob: GlobMatcher,
+    /// It begins with `!`.
+    keeps: bool,
+    pattern: String,
+}
+
+impl Ignore {
+    /// Parses the text of a file.
+    pub fn parse(text: &str) -> Result<Self, globset::Error> {
+        let mut rules = Vec::new();
+        for line in
+            text.trim_start_matches('\u{feff}').lines().filter(|it| !it.starts_with('#')).map(str::trim)
+        {
+            let (keeps, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+            let mut parts = Vec::new();
+            for part in pattern.split('/').filter(|it| !matches!(*it, "" | ".")) {
+                match part.strip_prefix("**").filter(|rest| !rest.is_empty()) {
+                    _ if part == ".." && parts.last().is_some_and(|it| it != "..") => drop(parts.pop()),
+                    // Docker reads `**.log` as any file with that ending.
+                    Some(rest) => parts.extend(["**".to_owned(), format!("*{rest}")]),
+                    None => parts.push(part.to_owned()),
+                }
+            }
+            if !parts.is_empty() {
+                let pattern = parts.join("/").replace('{', "[{]").replace('}', "[}]");
+                let glob =
+                    GlobBuilder::new(&pattern).literal_separator(true).backslash_escape(true).build()?;
+                rules.push(Rule { glob: glob.compile_matcher(), keeps, pattern });
+            }
+        }
+        Ok(Self(rules))
+    }
+
+    /// Whether a path from the root of the context is left out.
+    pub fn excludes(&self, path: &Path) -> bool {
+        let matches =
+            |rule: &&Rule| path.ancestors().any(|it| !it.as_os_str().is_empty() && rule.glob.is_match(it));
+        self.0.iter().rev().find(matches).is_some_and(|rule| !rule.keeps)
+    }
+
+    /// Whether a `!` rule can bring back something inside an excluded directory.
+    pub fn may_keep_below(&self, directory: &Path) -> bool {
+        let directory = format!("{}/", directory.to_string_lossy());
+        self.0.iter().filter(|it| it.keeps).any(|rule| match rule.pattern.split_once(['*', '?', '[', '\\']) {
+            Some((fixed, _)) => {
+                fixed.starts_with(&directory) || (directory.starts_with(fixed) && rule.pattern.contains('/'))
+            }
+            None => rule.pattern.starts_with(&directory),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_follow_docker_and_not_git() {
+        let text = "\u{feff}# comment\r\n*.md\r\n!README.md\n/tmp/\n./a/../secret\n**/node_modules\n**.log\n{x}\n docs \n!docs/keep/*.txt\n";
+        let ignore = Ignore::parse(text).unwrap();
+        for path in [
+            "a.md",
+            "tmp/x/y",
+            "secret",
+            "node_modules/a",
+            "p/q/node_modules",
+            "a/b.log",
+            "c.log",
+            "{x}",
+            "docs/a.txt",
+        ] {
+            assert!(ignore.excludes(Path::new(path)), "{path}");
+        }
+        for path in ["README.md", "sub/a.md", "sub/tmp", "x", "docs/keep/a.txt", "# comment"] {
+            assert!(!ignore.excludes(Path::new(path)), "{path}");
+        }
+        assert!(
+            ignore.may_keep_below(Path::new("docs")) && !ignore.may_keep_below(Path::new("node_modules"))
+        );
+        assert!(Ignore::parse("[").is_err());
+    }
+}

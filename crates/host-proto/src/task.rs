@@ -1,0 +1,297 @@
+//! Builds and jobs (REQ-1, REQ-2): long requests that outlive a connection.
+//!
+//! The server sends a request again on every connection until it has the result. The id makes that harmless (REQ-12):
+//! the agent runs a task once, keeps its log and result on disk, and sends them from the offset that the request names.
+
+pub mod backup;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::desired::RegistryAuth;
+use crate::id::{ReplicaId, TaskId};
+use crate::limits::{NAME, TEXT};
+use crate::secret::Secret;
+use crate::trim::{Trim, line};
+
+/// The feature of agents that run builds.
+pub const BUILDS: &str = "builds";
+/// The feature of agents that run jobs.
+pub const JOBS: &str = "jobs";
+/// In an image name, the registry of the server that the host is connected to.
+pub const BUILT_IN_REGISTRY: &str = "muster.internal";
+/// The most log bytes of a task. Of a longer log, the start and the end are kept.
+pub const MAX_LOG: u64 = 8 << 20;
+/// The most log bytes in one message.
+pub const MAX_LOG_CHUNK: usize = 128 << 10;
+/// How long the server waits for the result of a host that is offline (REQ-1). Agents keep results longer.
+pub const RESULT_WAIT: Duration = Duration::from_hours(1);
+
+/// Build an image and push it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Build {
+    /// Which build.
+    pub id: TaskId,
+    /// How many log bytes the server has.
+    #[serde(default)]
+    pub log_offset: u64,
+    /// How long it may take.
+    pub timeout_ms: u64,
+    /// What to build.
+    pub recipe: Recipe,
+    /// Build secrets by id, in base64.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, Secret>,
+    /// The name and tag to push.
+    pub image: String,
+    /// Credentials for base images and for the push.
+    #[serde(default)]
+    pub auth: Vec<RegistryAuth>,
+    /// Do not use cached layers.
+    #[serde(default)]
+    pub no_cache: bool,
+    /// Pull base images again.
+    #[serde(default)]
+    pub pull: bool,
+}
+
+/// Everything that determines an image, except the values of secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recipe {
+    /// The build context.
+    pub context: Source,
+    /// Further named contexts.
+    pub additional_contexts: BTreeMap<String, Source>,
+    /// The Dockerfile: its text for an archive, its path for a remote context.
+    pub dockerfile: String,
+    /// The stage to build.
+    pub target: Option<String>,
+    /// Build arguments.
+    pub args: BTreeMap<String, Secret>,
+    /// Image labels.
+    pub labels: BTreeMap<String, String>,
+    /// The platform, if not the host's.
+    pub platform: Option<String>,
+    /// Images to import cached layers from.
+    pub cache_from: Vec<String>,
+    /// `name:address` entries for `RUN` steps.
+    pub extra_hosts: Vec<String>,
+    /// `RUN` steps get no network.
+    pub no_network: bool,
+}
+
+/// Where the files of a build context come from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Source {
+    /// A tar archive: the SHA-256 of its blobs, in order (R25).
+    Archive(Vec<String>),
+    /// A URL for BuildKit to fetch; see [`is_remote`].
+    Remote(String),
+}
+
+impl Default for Source {
+    fn default() -> Self {
+        Self::Archive(Vec::new())
+    }
+}
+
+impl Recipe {
+    /// The main context and the named ones.
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        std::iter::once(&self.context).chain(self.additional_contexts.values())
+    }
+}
+
+/// Whether a context is a git repository, a tarball URL or an image. No such text names a path on the builder.
+pub fn is_remote(context: &str) -> bool {
+    let schemes = ["https://", "http://", "git://", "ssh://", "git@", "github.com/", "docker-image://"];
+    schemes.iter().any(|it| context.starts_with(it)) && !context.split(['/', ':', '#']).any(|it| it == "..")
+}
+
+/// Run a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Which run.
+    pub id: TaskId,
+    /// How many log bytes the server has.
+    #[serde(default)]
+    pub log_offset: u64,
+    /// How long it may take.
+    pub timeout_ms: u64,
+    /// What to do.
+    #[serde(flatten)]
+    pub work: Work,
+}
+
+/// What a job does.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Work {
+    /// Start a container of the desired state before a release rolls out.
+    PreDeploy {
+        /// Its entry in the desired state.
+        replica_id: ReplicaId,
+    },
+    /// The same, on a schedule.
+    Cron {
+        /// Its entry in the desired state.
+        replica_id: ReplicaId,
+    },
+    /// The same, on demand.
+    OneOff {
+        /// Its entry in the desired state.
+        replica_id: ReplicaId,
+    },
+    /// Send a volume's data to the server.
+    Backup(backup::Backup),
+    /// Fetch and verify backups.
+    Restore {
+        /// In order.
+        items: Vec<backup::RestoreItem>,
+    },
+    /// A later version's kind: it fails.
+    #[serde(other)]
+    Unknown,
+}
+
+/// Names a task, in `build_cancel`, `job_cancel` and `result_ack`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskRef {
+    /// Which task.
+    pub id: TaskId,
+}
+
+/// A piece of a task's log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskLog {
+    /// Which task.
+    pub id: TaskId,
+    /// The position of `text` in the log, in bytes.
+    pub offset: u64,
+    /// At most [`MAX_LOG_CHUNK`] bytes.
+    pub text: String,
+}
+
+/// How a task ended. It follows the whole log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskResult {
+    /// Which task.
+    pub id: TaskId,
+    /// The length of the log, in bytes.
+    pub log_size: u64,
+    /// The outcome.
+    #[serde(flatten)]
+    pub outcome: Outcome,
+}
+
+/// The outcome of a task.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// Success, or the kind of failure.
+    pub status: Status,
+    /// The exit code of a job's container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i64>,
+    /// Why it did not succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// `sha256:…` of what it produced: an image manifest or an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+}
+
+impl Outcome {
+    /// An outcome without a result.
+    pub fn new(status: Status, error: impl Into<String>) -> Self {
+        Self { status, error: Some(error.into()), ..Self::default() }
+    }
+
+    /// A failure with its cause.
+    pub fn failed(error: impl Into<String>) -> Self {
+        Self::new(Status::Failed, error)
+    }
+}
+
+/// Success, or the kind of failure.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    /// It worked.
+    #[default]
+    Succeeded,
+    /// An operator cancelled it.
+    Cancelled,
+    /// It exceeded its timeout.
+    TimedOut,
+    /// It may have run, and the result is unknown.
+    Lost,
+    /// A scheduled run did not start, by its overlap or catch-up policy.
+    Skipped,
+    /// It failed. A later version's status counts as this.
+    #[serde(other)]
+    Failed,
+}
+
+impl Status {
+    /// The name on the wire and in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Succeeded => "succeeded",
+            Self::Cancelled => "cancelled",
+            Self::TimedOut => "timed_out",
+            Self::Lost => "lost",
+            Self::Skipped => "skipped",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+impl Trim for TaskLog {
+    fn trim(&mut self) {
+        self.text.truncate(self.text.floor_char_boundary(MAX_LOG_CHUNK));
+    }
+}
+
+impl Trim for TaskResult {
+    fn trim(&mut self) {
+        self.outcome.error.iter_mut().for_each(|it| line(it, TEXT));
+        self.outcome.digest.iter_mut().for_each(|it| line(it, NAME));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remote_context_cannot_name_a_path_on_the_builder() {
+        for url in ["https://git.example/a.git#v1..2:sub", "git@git.example:a/b.git", "docker-image://alpine"]
+        {
+            assert!(is_remote(url), "{url}");
+        }
+        for text in [
+            "/etc",
+            "./a",
+            "ssh://../../etc",
+            "github.com/../../etc",
+            "git@/../x",
+            "--help",
+            "oci-layout:///x",
+        ] {
+            assert!(!is_remote(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn unknown_kinds_and_statuses_are_failures() {
+        let job: Job = serde_json::from_str(r#"{"id":"tsk_1","timeout_ms":5,"kind":"later","x":1}"#).unwrap();
+        assert_eq!(job.work, Work::Unknown);
+        let result: TaskResult =
+            serde_json::from_str(r#"{"id":"tsk_1","log_size":0,"status":"later"}"#).unwrap();
+        assert_eq!(result.outcome.status, Status::Failed);
+    }
+}

@@ -1,0 +1,71 @@
+//! Jobs of a service: commands that run to completion in a container like its replicas.
+
+use serde::{Deserialize, Serialize};
+
+use crate::schedule::Schedule;
+
+/// How long a job may run unless it says otherwise.
+pub const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
+/// The longest timeout of a job: a week.
+pub const MAX_TIMEOUT_MS: u64 = 7 * 24 * 3_600_000;
+
+/// A job, as a release stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobSpec {
+    /// Instead of the service's command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<Vec<String>>,
+    /// How long a run may take.
+    pub timeout_ms: u64,
+    /// It runs once before each release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pre_deploy: bool,
+    /// A cron expression.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
+    /// The time zone of the schedule; UTC when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timezone: Option<String>,
+    /// What happens when a run is due before the last one has ended.
+    #[serde(default)]
+    pub overlap: Overlap,
+    /// Whether the latest run that was missed while the server was down is made up for.
+    pub catch_up: bool,
+}
+
+impl JobSpec {
+    /// The parsed schedule, if it has one.
+    pub fn cron(&self) -> Option<Schedule> {
+        Schedule::parse(self.schedule.as_deref()?, self.timezone.as_deref()).ok()
+    }
+}
+
+/// What happens when a run is due before the last one has ended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Overlap {
+    /// The new run is skipped.
+    #[default]
+    Skip,
+    /// The new run waits. At most one does.
+    Queue,
+    /// The old run is cancelled.
+    Replace,
+    /// Both run.
+    Allow,
+}
+
+impl Overlap {
+    /// Every policy.
+    pub const ALL: [Self; 4] = [Self::Skip, Self::Queue, Self::Replace, Self::Allow];
+
+    /// The name in Compose files and in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Skip => "skip",
+            Self::Queue => "queue",
+            Self::Replace => "replace",
+            Self::Allow => "allow",
+        }
+    }
+}
