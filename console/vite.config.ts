@@ -25,7 +25,7 @@ export default defineConfig(({ mode }) => ({
   },
   // Component tests need Svelte's browser half although they run in Node.
   resolve: mode === 'test' ? { conditions: ['browser'] } : {},
-  server: { proxy: { '/api': { target: server, secure: false } } },
+  server: { proxy: { '/api': { target: server, secure: false, ws: true } } },
   test: {
     environment: 'happy-dom',
     include: ['src/**/*.test.ts'],

@@ -5,7 +5,7 @@ import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
 import { beforeNextPatch, look, rejected, summary, write } from './steps.mjs';
 
-const compose = '/new-assignment?config=node&selector=tier%3Dworker';
+const compose = '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds=0&on_failure=pause';
 
 export const assignmentCases = [
   ['whom an assignment reaches is known before the button, which says it; then it rolls out by itself', async (page, server) => {
@@ -25,11 +25,13 @@ export const assignmentCases = [
     await page.getByRole('option', { name: 'tier=worker' }).click();
     assert.equal(await box.inputValue(), 'tier=worker');
     await summary(page, '20 of 20 agents that match would get node revision 2, in 10 batches of 2.');
+    await page.getByLabel('Soak time').fill('0');
+    await page.waitForURL(/soak_seconds=0/);
     await page.reload();
     await page.getByLabel('Batch size (% of agents)').fill('25');
     await summary(page, 'in 4 batches of 5.');
     await page.getByText('CLI and API').click();
-    await page.getByText('muster assignments create node --selector tier=worker --batch-percent 25').waitFor();
+    await page.getByText('muster assignments create node --selector tier=worker --batch-percent 25 --soak 0s --on-failure rollback').waitFor();
     const slow = onNthOffer(server.workers, 1, { stalled: true });
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
     await summary(page, /^node revision 2 is being rolled out\./);
@@ -99,6 +101,7 @@ export const assignmentCases = [
     await page.getByRole('button', { name: 'Save as revision 4' }).click();
     await page.getByRole('link', { name: 'Roll out revision 4' }).click();
     await page.getByRole('dialog', { name: 'Roll out another revision?' }).waitFor();
+    await page.getByLabel('Soak time').fill('0');
     await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
     await summary(page, 'gateway revision 4 is assigned. 1 of 1 agent applied.');
     await page.getByRole('button', { name: 'Edit' }).click();

@@ -196,7 +196,8 @@ const connecting = [
     await page.getByRole('button', { name: 'Create token' }).click();
     const line = page.getByText(/^export OPAMP_TOKEN=mst_/);
     await line.waitFor();
-    const text = await line.textContent();
+    const [text, ...install] = (await line.textContent()).split(' && ');
+    assert.equal(install.join(' && '), (await server.api('GET', '/supervisor/install')).command);
     await page.getByRole('tab', { name: 'Demo' }).click();
     await page.getByText('muster dev', { exact: true }).waitFor();
     await page.getByRole('tab', { name: 'Collector with extension' }).click();
@@ -212,7 +213,7 @@ const agentPage = [
     await signedIn(page, server);
     await rowOf(page, 3).getByRole('link').click();
     await page.getByRole('heading', { level: 1, name: 'otelcol-node' }).waitFor();
-    await page.getByText('export failed: 429 Too Many Requests').waitFor();
+    await page.getByRole('region', { name: 'Health' }).getByText('export failed: 429 Too Many Requests').waitFor();
     await page.getByText('secrets are masked; the agent').waitFor();
     await page.getByText('process.pid').waitFor();
     await page.getByText('CLI and API').click();

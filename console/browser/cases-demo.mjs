@@ -2,7 +2,7 @@
 // in the console and once on the command line while the console looks on.
 import assert from 'node:assert/strict';
 import { cli } from './dev-server.mjs';
-import { look, summary, write } from './steps.mjs';
+import { look, pauseWithoutSoak, summary, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** The demo agent has no such exporter, and says so as a Collector does. */
@@ -52,6 +52,7 @@ async function newcomer(page, server) {
   await page.getByRole('link', { name: 'Assign to agents' }).click();
   await page.getByRole('combobox', { name: 'Agent selector' }).fill(DEMO);
   await summary(page, /^1 of 1 agent that matches would get first revision 1/);
+  await pauseWithoutSoak(page);
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
   await summary(page, 'first revision 1 is assigned. 1 of 1 agent applied.');
   await toDemoAgent(page);
@@ -100,7 +101,7 @@ async function byCommands(page, server) {
   const files = { 'shop.yaml': GOOD.replace('  otlp:', '  otlp: {}') };
   assert.match(await cli(server, ['configs', 'apply', 'shop', '-f', 'shop.yaml', '-m', 'from a script'], { files }), /created: revision 1/);
   assert.match(await cli(server, ['configs', 'apply', 'shop', '-f', 'shop.yaml']), /unchanged/);
-  await cli(server, ['assignments', 'create', 'shop', '-l', DEMO, '--priority', '10', '--yes', '--wait']);
+  await cli(server, ['assignments', 'create', 'shop', '-l', DEMO, '--priority', '10', '--soak', '0s', '--yes', '--wait']);
   // The page was never touched: it follows by itself.
   await inSync(page, 'shop revision 1');
 

@@ -72,6 +72,21 @@ async function followsLogs(page, { machine }) {
   await look(page, 'real lines');
 }
 
+/** A shell in a real replica, under the content security policy: input, colours, the terminal's size and the exit code. */
+async function opensShell(page) {
+  await page.getByRole('link', { name: 'Terminal', exact: true }).click();
+  await page.getByLabel('Replica').selectOption({ index: 2 });
+  await page.getByRole('button', { name: 'Open shell' }).click();
+  await summary(page, 'Connected to web-2 on');
+  const rows = page.locator('.xterm-rows');
+  await page.keyboard.type("printf '\\033[38;2;255;165;0m%s\\033[0m\\n' sum-$((6 * 7)); stty size\n");
+  assert.equal(await rows.getByText('sum-42').evaluate((span) => getComputedStyle(span).color), 'rgb(255, 165, 0)');
+  await rows.getByText(new RegExp(`^${await rows.locator('> div').count()} \\d+\\s*$`)).first().waitFor();
+  await look(page, 'a terminal');
+  await page.keyboard.type('exit 3\n');
+  await summary(page, 'The shell exited with code 3.');
+}
+
 /** A release that cannot come is told in the engine's words, and nobody who asks the page notices. */
 async function missingImage(page, server) {
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
@@ -121,6 +136,7 @@ async function fromNothing(page, server) {
   await becomesHost(page, server);
   await deploysFirst(page, server);
   await followsLogs(page, server);
+  await opensShell(page);
   await server.machine('serves', 'v1');
   await missingImage(page, server);
   await thereAndBack(page, server);

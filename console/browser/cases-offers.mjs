@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { ALL_CAPABILITIES } from '../sandbox/agent.mjs';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { confirm, look, open, press, rejected, summary, uidOf } from './steps.mjs';
+import { confirm, look, open, pauseWithoutSoak, press, rejected, summary, uidOf } from './steps.mjs';
 
 const addAgents = (server) => Promise.all([1, 2].map((n) => server.addAgent({ n, name: `edge-${n}`, capabilities: ALL_CAPABILITIES })));
 
@@ -15,6 +15,7 @@ async function chooseFile(page, version, content = `build ${version}`) {
 
 async function assignToBoth(page, what) {
   await page.getByRole('link', { name: 'Assign to agents' }).click();
+  await pauseWithoutSoak(page);
   await press(page, 'Assign to 2 agents');
   await summary(page, `${what} is assigned. 2 of 2 agents applied.`);
 }

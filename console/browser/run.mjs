@@ -23,8 +23,11 @@ import { navigationCases } from './cases-navigation.mjs';
 import { offerCases } from './cases-offers.mjs';
 import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
+import { rolloutCases } from './cases-rollouts.mjs';
 import { serviceCases } from './cases-services.mjs';
 import { trustCases } from './cases-trust.mjs';
+import { webhookCases } from './cases-webhooks.mjs';
+import { workCases } from './cases-work.mjs';
 import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
 import { startMachine } from './machine.mjs';
@@ -32,8 +35,8 @@ import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, availabilityCases, crowdCases, assignmentCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
-  configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases,
+  lookCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
+  configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

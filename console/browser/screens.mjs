@@ -3,6 +3,7 @@
 import { addDomains } from '../sandbox/sample-domains.mjs';
 import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
+import { addWork } from '../sandbox/sample-work.mjs';
 import { open, press, rowOf, uidOf, write } from './steps.mjs';
 
 /** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
@@ -10,7 +11,7 @@ export async function arrange(sandbox, count) {
   const versions = ['0.149.0', '0.149.0', '0.147.0', '0.142.0'];
   const workers = await addWorkers(sandbox, count, (n) => ({ name: 'otelcol-edge', version: versions[n % 4], host: `edge-${n}.eu.example.net` }));
   onNthOffer(workers, count / 2, { error: 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use' });
-  const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25 }, 'operator');
+  const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25, strategy: { soak_seconds: 0 } }, 'operator');
   await sandbox.waitFor(`/assignments/${id}`, ({ state }) => state === 'paused');
   await addOffers(sandbox);
   return { sandbox, paused: id };
@@ -37,6 +38,13 @@ async function agent(page, n) {
   await heading(page, 'Identity');
 }
 
+/** A screen that shows the sample of builds, jobs and backups, once it has this text. */
+const work = (path, text) => async (page, { sandbox }) => {
+  const { build } = await addWork(sandbox);
+  await open(page, path.replace('BUILD', build));
+  await page.getByText(text).first().waitFor();
+};
+
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
   ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Services')), { whole: true }],
@@ -57,7 +65,7 @@ export const SCREENS = [
     await page.keyboard.press('ArrowDown');
     await page.locator('[role=option][aria-selected=true]').waitFor();
   }],
-  ['agent', async (page) => (await agent(page, 3), await page.getByText('export failed: 429').waitFor()), { whole: true }],
+  ['agent', async (page) => (await agent(page, 3), await page.getByRole('region', { name: 'Pipelines' }).getByText('export failed: 429').waitFor()), { whole: true }],
   ['agent-failed', async (page) => agent(page, 4), { whole: true }],
   ['agent-drifted', async (page) => {
     await agent(page, 9);
@@ -181,6 +189,13 @@ export const SCREENS = [
   }, { whole: true }],
   ['domains', async (page, { sandbox }) => (await addDomains(sandbox), await open(page, '/domains'), await page.getByText('DNS points to').waitFor()), { whole: true }],
   ['mesh', async (page) => (await open(page, '/mesh'), await heading(page, 'Links from')), { whole: true }],
+  ['work-builds', work('/builds', 'blog/api')],
+  ['work-build', work('/tasks/BUILD', 'RUN go build')],
+  ['work-jobs', work('/jobs', 'exit code 2'), { whole: true }],
+  ['work-images', work('/images', 'blog/theme')],
+  ['work-volumes', work('/volumes', 'succeeded'), { whole: true }],
+  ['work-upgrades', work('/upgrades', '2 of 3 hosts upgraded')],
+  ['work-terminal', work('/services/blog/app/terminal', 'Open shell')],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['connect', async (page) => {

@@ -25,6 +25,12 @@ export async function confirm(page, name) {
   await page.locator('dialog').waitFor({ state: 'detached' });
 }
 
+/** On the form of a new assignment: its rollouts do not soak, and pause at a failure. */
+export async function pauseWithoutSoak(page) {
+  await page.getByLabel('Soak time').fill('0');
+  await page.getByLabel('On failure').selectOption('pause');
+}
+
 /** Runs `action`, expects the server to reject it with `status`, and waits until the page shows the server's reason. */
 export async function rejected(page, status, action) {
   const [response] = await Promise.all([page.waitForResponse((one) => one.status() === status), action()]);

@@ -3,7 +3,7 @@
 // connected agent that accepts a configuration and refuses what it was not built with.
 import { scan } from './axe.mjs';
 import { signInTo } from './chromium.mjs';
-import { open, summary, write } from './steps.mjs';
+import { open, pauseWithoutSoak, summary, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** No agent has such an exporter; agents that look at words instead of components are told by the comment. */
@@ -36,6 +36,7 @@ export async function story(page, server) {
   await open(page, `/new-assignment?selector=${encodeURIComponent(await selectorOf(page, uid))}`);
   await page.getByLabel('Configuration').selectOption(name);
   await page.getByLabel('Priority').fill('100');
+  await pauseWithoutSoak(page);
   await page.getByRole('button', { name: 'Assign to 1 agent' }).click();
   await summary(page, `${name} revision 1 is assigned. 1 of 1 agent applied.`);
   const assignment = new URL(page.url()).pathname;

@@ -2,6 +2,7 @@
 // name contains "no-such" cannot be pulled, and one with "beta" fails its health check.
 import { createHash } from 'node:crypto';
 import WebSocket from 'ws';
+import { HostTasks } from './host-tasks.mjs';
 import { until } from './server.mjs';
 
 export const GIB = 2 ** 30;
@@ -35,12 +36,14 @@ function meshLink({ host_id, endpoints }, { linkState = 'up', samples }) {
 const matches = (query, line) => query.replica_ids.includes(line.replica_id) && line.text.includes(query.contains ?? '') && line.ts_us >= (query.since_us ?? 0);
 
 export class Host {
+  tasks = new HostTasks((type, data) => this.#send(type, data));
+  #server;
   #socket;
   #timer;
   #online = false;
   #subscriptions = new Map();
 
-  /** `faults` overrides replica reports by ID. A `stalled` host does not apply its desired state. */
+  /** `faults` overrides replica reports by ID. A `stalled` host does not apply its desired state. `upgrade` is how upgrades end. */
   constructor(state) {
     const hardware = { cpu: 0.31, memoryFree: 9 * GIB, diskFree: 92 * GIB };
     this.state = { os: 'Debian GNU/Linux 13 (trixie)', engine: '29.1.3', version: '0.1.0', ...hardware, startedAt: now(), replicas: [], faults: {}, lines: [], samples: 0, ...state };
@@ -54,6 +57,7 @@ export class Host {
   }
 
   async connect(server) {
+    this.#server = server;
     this.#socket = new WebSocket(`${server.console}/api/agent/v1/connect`, 'hostagent.v1', { headers: { authorization: `Bearer ${this.state.token}` }, ca: server.ca, perMessageDeflate: false });
     this.#socket.on('open', () => this.#hello());
     this.#socket.on('message', (frame) => this.#receive(JSON.parse(frame)));
@@ -97,7 +101,7 @@ export class Host {
   #hello() {
     const { state } = this;
     this.#send('hello', {
-      protocol: { major: 1, minor: 0 }, features: ['logs'], agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
+      protocol: { major: 1, minor: 0 }, features: ['logs', 'builds', 'jobs', 'upgrade'], agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
       identity: { ...identity(state), boot_id: 'boot-1', session_secret_prev: state.secret }, time_at: now(), facts: facts(state),
       epoch: state.desired?.epoch, generation: state.desired?.generation ?? 0, section_hashes: {}, from_cache: false,
       replicas: state.replicas.map((spec) => replicaReport(spec, state)), replicas_known: true, foreign: { containers: 0, networks: 0, ports: [] },
@@ -122,6 +126,14 @@ export class Host {
         return this.#stream(data, this.state.lines, data.tail || (data.since_us ? Infinity : 0));
       case 'logs_unsubscribe':
         return this.#subscriptions.delete(data.subscription_id);
+      case 'build':
+      case 'job':
+        return this.tasks.start(type, data, this.#server, this.state.token);
+      case 'build_cancel':
+      case 'job_cancel':
+        return this.tasks.finish(data.id, { status: 'cancelled' });
+      case 'upgrade':
+        return this.#send('upgrade_status', { upgrade_id: data.upgrade_id, phase: 'upgraded', version: '0.2.0', ...this.state.upgrade });
       case 'error':
         return console.error(`host ${this.state.name} received ${JSON.stringify(data)}`);
     }

@@ -48,6 +48,13 @@
     connection: () => import('./pages/Connection.svelte'),
     certificates: () => import('./pages/Certificates.svelte'),
     domains: () => import('./pages/Domains.svelte'),
+    builds: () => import('./pages/Builds.svelte'),
+    jobs: () => import('./pages/Jobs.svelte'),
+    task: () => import('./pages/Task.svelte'),
+    images: () => import('./pages/Images.svelte'),
+    volumes: () => import('./pages/Volumes.svelte'),
+    upgrades: () => import('./pages/Upgrades.svelte'),
+    terminal: () => import('./pages/Terminal.svelte'),
     mesh: () => import('./pages/Mesh.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };

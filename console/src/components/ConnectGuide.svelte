@@ -5,6 +5,7 @@
   import { guides, placeOf } from '../lib/snippets';
   import CodeView from './CodeView.svelte';
   import CopyButton from './CopyButton.svelte';
+  import SupervisorInstall from './SupervisorInstall.svelte';
   import Tabs from './Tabs.svelte';
   import TokenMaker from './TokenMaker.svelte';
 
@@ -31,7 +32,8 @@
     <p class="note">{guide.note}</p>
     {#if guide.page}<p class="page-link"><a href={guide.page.href}>{guide.page.says}</a></p>{/if}
     <ol>
-      {#if guide.needsToken}<li><TokenMaker bind:made /></li>{/if}
+      {#if guide.needsToken && !(made && guide.id === 'muster')}<li><TokenMaker bind:made /></li>{/if}
+      {#if guide.id === 'muster'}<li><SupervisorInstall token={made} /></li>{/if}
       {#each guide.steps as step (step.name)}
         <li><p>{step.says}</p><CodeView text={step.text} name={step.name} numbers={false} /></li>
       {/each}

@@ -17,7 +17,7 @@
   let name = $state(initial.name);
   let kind = $state(initial.kind);
   let forms = $state(toForm(initial.kind, initial.settings));
-  const fields = (advanced: boolean): Field[] => FIELDS.filter(({ path, only = kind }) => only === kind && path.includes('.') === advanced);
+  const fields = (form: DestinationForm, advanced: boolean): Field[] => FIELDS.filter(({ path, only = kind }) => (only === kind || (kind === 'telemetry' && only === form.name)) && path.includes('.') === advanced);
 
   function changeKind(next: ConnectionKind): void {
     [kind, forms] = [next, toForm(next)];
@@ -56,10 +56,10 @@
       <fieldset class="form">
         <legend>{kind === 'other' ? `Destination ${index + 1}` : TITLES[form.name]}</legend>
         {#if kind === 'other'}<label>Destination name <input class="field" bind:value={form.name} /></label>{/if}
-        {#each fields(false) as field (field.path)}{@render input(form, field)}{/each}
+        {#each fields(form, false) as field (field.path)}{@render input(form, field)}{/each}
         <details>
           <summary>TLS, client certificate and proxy</summary>
-          <div class="form">{#each fields(true) as field (field.path)}{@render input(form, field)}{/each}</div>
+          <div class="form">{#each fields(form, true) as field (field.path)}{@render input(form, field)}{/each}</div>
         </details>
       </fieldset>
     {/each}

@@ -4,15 +4,17 @@
   import type { Assignment } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { assignments, rollCommand, setCommand } from '../lib/assignments';
-  import { batchWords, formerOf, selectorWords } from '../lib/rollout-words';
+  import { batchWords, formerOf, isStaged, selectorWords } from '../lib/rollout-words';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
+  import { formOf, formProblem, PRESELECTED, strategyOf } from '../lib/strategy';
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import MissingComponents from './MissingComponents.svelte';
   import SelectorInput from './SelectorInput.svelte';
+  import StrategyFields from './StrategyFields.svelte';
 
   interface Props {
     assignment: Assignment;
@@ -24,12 +26,18 @@
     ondone: () => void;
   }
   const { assignment, etag, revisions, roll = null, ondone }: Props = $props();
-  type Question = 'pause' | 'resume' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
+  type Question = 'approve' | 'pause' | 'resume' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
   let asking = $state<Question | null>(null);
   let to = $state(0);
   let percent = $state(10);
   let clear = $state(false);
   let change = $state({ selector: '', priority: 0, percent: 10 });
+  let form = $state(formOf({}));
+  const strategy = $derived(asking === 'back' || formProblem(form) ? undefined : strategyOf(form, assignment.strategy));
+  /** Sent even if unchanged, because a batch size alone would replace the stored stages. */
+  const stages = $derived(asking === 'roll' ? (strategy?.stages ?? assignment.strategy?.stages) : undefined);
+  const pace = $derived(stages?.length ? `in stages of ${stages.join(', ')} %` : batchWords(assignment.progress.eligible, percent));
+  const awaited = $derived(assignment.stage?.phase === 'awaiting approval');
 
   const role = $derived(session.whyNot('operator'));
   const moving = $derived(assignment.state === 'rolling' || assignment.state === 'paused');
@@ -53,6 +61,7 @@
     percent = question === 'back' ? 100 : assignment.batch_percent;
     clear = false;
     change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
+    form = formOf({ ...(question === 'roll' && PRESELECTED), ...assignment.strategy });
     asking = question;
   }
 
@@ -70,10 +79,10 @@
     await assignments.resume(assignment.id, etag).finally(ondone);
   }
   async function rollOut(): Promise<void> {
-    await assignments.roll(assignment.id, to, percent).finally(ondone);
+    await assignments.roll(assignment.id, to, percent, asking === 'roll' ? { ...strategy, stages } : undefined).finally(ondone);
   }
   async function save(): Promise<void> {
-    await assignments.change(assignment.id, { selector: change.selector.trim(), priority: change.priority, batch_percent: change.percent }, etag).finally(ondone);
+    await assignments.change(assignment.id, { selector: change.selector.trim(), priority: change.priority, batch_percent: change.percent, strategy }, etag).finally(ondone);
   }
   async function remove(): Promise<void> {
     await assignments.remove(assignment.id, clear, etag);
@@ -93,11 +102,12 @@
 <div class="actions">
   {#if role}<ActButton why={role}>Pause, resume, roll back</ActButton>
   {:else}
-    {#if assignment.state === 'rolling'}<button type="button" class="button primary" onclick={() => ask('pause')}>Pause</button>{/if}
+    {#if awaited}<button type="button" class="button primary" onclick={() => ask('approve')}>Approve next stage</button>{/if}
+    {#if assignment.state === 'rolling'}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
     {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
-      {#if former !== null}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to {named(former.revision)}</button>{/if}
+      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to {named(former.revision)}</button>{/if}
       {#if !moving || assignment.state === 'paused'}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/if}
       <!-- Neither stands alone in a line. -->
       <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Edit</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
@@ -106,39 +116,45 @@
 </div>
 
 {#snippet batches()}
-  <label>Batch size (% of agents) <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? batchWords(p.eligible, percent)}</span></span></label>
+  <label>Batch size (% of agents) <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? pace}</span></span></label>
 {/snippet}
 
-{#if asking === 'pause'}
+{#if asking === 'approve'}
+  <ConfirmDialog title="Approve the next stage?" action="Approve" command="muster assignments approve {id}" act={() => assignments.approve(assignment.id).finally(ondone)} onclose={close}>
+    <p>{count(p.released, 'agent')} received {named(assignment.revision)}, and {number(p.waiting)} did not yet. {assignment.rollout_strategy?.approval === 'every' ? 'The rollout waits again after the next stage.' : 'The remaining stages follow without approval.'}</p>
+  </ConfirmDialog>
+{:else if asking === 'pause'}
   <ConfirmDialog title="Pause this rollout?" action="Pause for {count(p.waiting, 'agent')}" command="muster assignments pause {id}" reason act={stop('pause')} onclose={close}>
     <p>The rollout is held for {count(p.waiting, 'agent')}. The {number(p.released)} already released keep {named(assignment.revision)}. You can resume later.</p>
   </ConfirmDialog>
 {:else if asking === 'resume'}
   <ConfirmDialog title="Resume this rollout?" action="Resume for {count(p.waiting, 'agent')}" command="muster assignments resume {id}" act={resume} onclose={close}>
     {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>Paused automatically: {oneLine(assignment.pause.text)}. After resuming, only new failures pause it again.</p>{/if}
-    <p>The remaining {count(p.waiting, 'agent')} will receive {named(assignment.revision)}, {batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
+    <p>The remaining {count(p.waiting, 'agent')} will receive {named(assignment.revision)}, {isStaged(assignment) ? 'stage by stage' : batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
   </ConfirmDialog>
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>
     <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it; roll back to revert them.</p>
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
-  <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent)} act={rollOut} onclose={close}>
+  <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent ?? formProblem(form)} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
     <label>Revision
       <select class="field" bind:value={to}>
         {#each others as one (one.number)}<option value={one.number}>{one.number}: {messageOf(one.number)}</option>{/each}
       </select>
     </label>
     {@render batches()}
+    {#if asking === 'roll'}<StrategyFields bind:form />{/if}
     {#await preview then found}<MissingComponents missing={found?.missing_components} />{/await}
-    <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : batchWords(p.eligible, percent)}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
+    <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : pace}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}
-  <ConfirmDialog title="Edit assignment" action="Save assignment" command={setCommand(assignment.id, change)} act={save} onclose={close}>
+  <ConfirmDialog title="Edit assignment" action="Save assignment" why={formProblem(form)} command={setCommand(assignment.id, change, strategy)} act={save} onclose={close}>
     <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
+    <StrategyFields bind:form />
     <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match keep their {noun} unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}

@@ -9,7 +9,7 @@ test('pages are grouped by Fleet, Hosts and Administration', () => {
   const { getByRole } = render(SideNav, props);
   const links = (name: string) => within(getByRole('group', { name })).getAllByRole('link').map((link) => link.textContent);
   expect(links('Fleet')).toEqual(['Agents', 'Configurations', 'Assignments', 'Packages', 'Connection settings', 'Certificates', 'Connect']);
-  expect(links('Hosts')).toEqual(['Hosts', 'Services', 'Deployments', 'Domains', 'Mesh']);
+  expect(links('Hosts')).toEqual(['Hosts', 'Services', 'Deployments', 'Builds', 'Images', 'Jobs', 'Volumes', 'Domains', 'Mesh']);
   expect(links('Administration')).toEqual(['Audit log', 'Settings']);
 });
 

@@ -1,7 +1,7 @@
 <!-- How far a rollout is: one bar whose parts are the states, and below it the same in marks and numbers. -->
 <script lang="ts">
   import type { Assignment } from '../lib/api';
-  import { batchPlace, batchSize, partsOf, progressWords } from '../lib/rollout-words';
+  import { batchPlace, batchSize, isStaged, partsOf, progressWords } from '../lib/rollout-words';
   import { number } from '../lib/text';
   import StatusMark from './StatusMark.svelte';
 
@@ -18,7 +18,7 @@
   const borders = $derived.by(() => {
     const size = batchSize(total, assignment.rollout_batch_percent ?? assignment.batch_percent);
     const ends = Math.ceil(total / size) - 1;
-    return small || ends > 40 ? [] : Array.from({ length: ends }, (_, at) => (at + 1) * size);
+    return small || ends > 40 || isStaged(assignment) ? [] : Array.from({ length: ends }, (_, at) => (at + 1) * size);
   });
 </script>
 

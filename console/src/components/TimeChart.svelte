@@ -1,4 +1,4 @@
-<!-- One time series on uPlot. The caption shows the latest value, or the one under the pointer. -->
+<!-- Time series on uPlot. The caption shows the latest values, or those under the pointer. -->
 <script lang="ts">
   import { MediaQuery } from 'svelte/reactivity';
   import uPlot from 'uplot';
@@ -14,22 +14,33 @@
     format: (value: number) => string;
     /** Puts ticks at powers of two, for byte sizes. */
     binary?: boolean;
+    /** Draws steps, with ticks at whole numbers. */
+    counts?: boolean;
+    /** Names and colours, for several series. Each also has its own dash pattern. */
+    lines?: readonly { label: string; tone: 'accent' | 'ok' | 'warn' | 'bad' | 'idle' }[];
   }
-  const { title, series, range, format, binary = false }: Props = $props();
+  const { title, series, range, format, binary = false, counts = false, lines = [] }: Props = $props();
   const HEIGHT = 130;
   const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent);
+  const WHOLE = [1, 10, 100, 1e3, 1e4, 1e5].flatMap((power) => [power, 2 * power, 5 * power]);
+  const SECONDS = [1, 5, 15, 30, 60, 300, 900, 1800, 3600, 10_800, 21_600, 86_400, 604_800];
+  const DASHES = [[], [6, 2], [2, 2], [8, 2, 2, 2]];
   const dark = new MediaQuery('prefers-color-scheme: dark');
-  const time = (seconds: number): string => new Date(seconds * 1000).toLocaleTimeString([], { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
+  const time = (seconds: number): string => new Date(seconds * 1000).toLocaleTimeString([], { hour: '2-digit', minute: '2-digit', second: range[1] - range[0] < 840 ? '2-digit' : undefined, hourCycle: 'h23' });
   let element: HTMLElement;
   let width = $state(0);
   let hovered = $state<number | null>(null);
-  const value = $derived(series[1].at(hovered ?? -1) ?? null);
-  const peak = $derived(Math.max(0, ...series[1].map((sample) => sample ?? 0)));
+  let caption: HTMLElement;
+  const values = $derived(series.slice(1).map((samples) => samples.at(hovered ?? -1) ?? null).map((value) => (value === null ? 'no data' : format(value))));
+  const peak = $derived(Math.max(0, ...series.slice(1).flat().map((sample) => sample ?? 0)));
 
   function options(): uPlot.Options {
     // A canvas cannot use CSS variables, so the theme's colours are read from the element.
     const { color, accentColor, borderTopColor, outlineColor } = getComputedStyle(element);
     const axis = { stroke: color, grid: { stroke: borderTopColor, width: 1 }, ticks: { show: false }, font: '11px system-ui, sans-serif' };
+    const drawn = [...caption.querySelectorAll('svg')].map((swatch, index) => ({
+      stroke: getComputedStyle(swatch).color, dash: DASHES[index], width: 2, points: { show: false }, ...(counts && { paths: uPlot.paths.stepped?.({ align: 1 }) }),
+    }));
     return {
       width,
       height: HEIGHT,
@@ -37,10 +48,10 @@
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: 'usage' } },
       scales: { x: { range }, y: { range: [0, peak * 1.1 || 1] } },
-      series: [{}, { stroke: accentColor, fill: outlineColor, width: 1.5, points: { show: series[0].length < 3 } }],
+      series: [{}, ...(lines.length > 0 ? drawn : [{ stroke: accentColor, fill: outlineColor, width: 1.5, points: { show: series[0].length < 3 } }])],
       axes: [
-        { ...axis, size: 24, values: (_, ticks) => ticks.map(time) },
-        { ...axis, size: binary ? 68 : 44, space: 24, values: (_, ticks) => ticks.map(format), ...(binary && { incrs: POWERS_OF_TWO }) },
+        { ...axis, size: 24, space: 60, incrs: SECONDS, values: (_, ticks) => ticks.map(time) },
+        { ...axis, size: binary ? 68 : 44, space: 24, values: (_, ticks) => ticks.map(format), ...(binary && { incrs: POWERS_OF_TWO }), ...(counts && { incrs: WHOLE }) },
       ],
       hooks: { setCursor: [(plot) => (hovered = plot.cursor.idx ?? null)] },
     };
@@ -55,8 +66,11 @@
 </script>
 
 <figure>
-  <figcaption class="small">
-    {title} <strong>{value === null ? 'no data' : format(value)}</strong>
+  <figcaption class="small" bind:this={caption}>
+    {title}
+    {#each lines as { label, tone }, index (label)}
+      <span class="line"><svg class={tone} width="20" height="8" aria-hidden="true"><path d="M0 4h20" stroke-dasharray={DASHES[index]?.join(' ')} /></svg> {label} <strong>{values[index]}</strong></span>
+    {:else}<strong>{values[0]}</strong>{/each}
     {#if hovered !== null}<span class="muted">at {time(series[0][hovered] ?? 0)}</span>{/if}
   </figcaption>
   <div bind:this={element} bind:clientWidth={width} role="img" aria-label="{title} over time, peak {format(peak)}"></div>
@@ -64,4 +78,11 @@
 
 <style>
   div { height: 130px; overflow: hidden; color: var(--text-muted); accent-color: var(--accent); border-color: var(--line); outline-color: var(--accent-bg); }
+  .line { display: inline-block; margin-left: var(--u3); }
+  svg { stroke: currentColor; stroke-width: 2; }
+  .accent { color: var(--accent); }
+  .ok { color: var(--ok); }
+  .warn { color: var(--warn); }
+  .bad { color: var(--bad); }
+  .idle { color: var(--idle); }
 </style>

@@ -1,7 +1,7 @@
 <!-- CPU, memory, request and error charts for the host or service at an API path. -->
 <script lang="ts">
   import { api } from '../lib/api';
-  import { bytes } from '../lib/text';
+  import { bytes, compact as format } from '../lib/text';
   import { seriesOf, type Usage } from '../lib/usage';
   import { Watched } from '../lib/watched.svelte';
   import Fault from './Fault.svelte';
@@ -10,7 +10,6 @@
 
   const { path }: { path: string } = $props();
   const RANGES = { '15 minutes': 900, '1 hour': 3600, '6 hours': 21_600 };
-  const { format } = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
   const CHARTS = [
     { metric: 'cpu', title: 'CPU cores', format },
     { metric: 'memory_bytes', title: 'Memory', format: bytes, binary: true },

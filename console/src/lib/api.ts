@@ -88,6 +88,29 @@ export interface AgentDetail extends AgentSummary {
 }
 
 /** An assignment of a configuration to the agents that match a selector, and how far it is. */
+/** How a rollout proceeds. Omitted fields keep the assignment's value or the default. */
+export interface Strategy {
+  soak_seconds?: number;
+  later_soak_seconds?: number;
+  stages?: number[];
+  canary?: string;
+  approval?: string;
+  failure_budget?: string;
+  on_failure?: string;
+  telemetry_gate?: boolean;
+}
+
+export interface Stage {
+  number: number;
+  phase: 'applying' | 'soaking' | 'verifying' | 'awaiting approval' | null;
+  soak_ends_at: string | null;
+  failures: number;
+  failures_allowed: number;
+  telemetry_agents: number;
+  reverted: number;
+  not_reverted: number;
+}
+
 export interface Assignment {
   id: string;
   config: string;
@@ -96,7 +119,7 @@ export interface Assignment {
   version?: string | null;
   selector: string;
   priority: number;
-  state: 'rolling' | 'paused' | 'done' | 'aborted' | 'clearing';
+  state: 'rolling' | 'paused' | 'done' | 'aborted' | 'clearing' | 'rolling back' | 'rolled back';
   /** Where it leads to, or has led to. */
   revision: number;
   /** What everybody who matches gets who is not yet released. */
@@ -104,9 +127,13 @@ export interface Assignment {
   batch_percent: number;
   /** The batch size of the current or last rollout; `batch_percent` is the default for the next one. */
   rollout_batch_percent?: number | null;
+  /** The stored defaults, and what is in effect for the current or last rollout. */
+  strategy?: Strategy;
+  rollout_strategy?: Strategy | null;
+  stage?: Stage | null;
   /** How many of `progress.applied` are unhealthy. */
   unhealthy?: number;
-  pause: { kind: 'failed' | 'health lost' | 'no answer' | 'left' | 'operator'; agent: string | null; agent_name?: string | null; host?: string | null; text: string } | null;
+  pause: { kind: 'failed' | 'health lost' | 'no answer' | 'left' | 'restart loop' | 'disconnected' | 'telemetry' | 'no canary' | 'operator'; agent: string | null; agent_name?: string | null; host?: string | null; text: string } | null;
   progress: {
     matched: number; eligible: number; released: number; applied: number; applying: number; failed: number; waiting: number; offline: number;
     incapable: number; outranked: number;

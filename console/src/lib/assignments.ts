@@ -1,6 +1,7 @@
 // Assignments as the API has them: calls, the preview, and the commands that do the same.
-import { api, type AgentState, type Assignment, type Page, type Tagged } from './api';
+import { api, type AgentState, type Assignment, type Page, type Strategy, type Tagged } from './api';
 import { shellQuote } from './shell';
+import { strategyFlags } from './strategy';
 
 /** What is to be assigned; a plan becomes an assignment when it is sent. */
 export interface Plan {
@@ -10,6 +11,7 @@ export interface Plan {
   selector: string;
   priority: number;
   batch_percent: number;
+  strategy?: Strategy;
 }
 
 export interface PreviewAgent {
@@ -35,6 +37,8 @@ export interface Preview {
   outranked: number;
   overridden: number;
   batches: number;
+  /** Agents per stage. */
+  stages?: number[];
   agents: PreviewAgent[];
   missing_components?: { total: number; unchecked: number; agents: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { components: string[] })[] };
   total: number;
@@ -83,7 +87,7 @@ export function takenOver(preview: Preview, known: Pick<Assignment, 'id' | 'conf
 }
 
 const path = (id: string): string => `/assignments/${encodeURIComponent(id)}`;
-const body = ({ config, revision, selector, priority, batch_percent }: Plan) => ({ config, ...(revision === null ? {} : { revision }), selector, priority, batch_percent });
+const body = ({ config, revision, selector, priority, batch_percent, strategy }: Plan) => ({ config, ...(revision === null ? {} : { revision }), selector, priority, batch_percent, strategy });
 
 export const assignments = {
   list: (filter: Record<string, string>): Promise<Page<Assignment>> => api.get(`/assignments?${new URLSearchParams(filter)}`),
@@ -93,9 +97,10 @@ export const assignments = {
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
   agents: (id: string, state: string): Promise<Page<AssignedAgent>> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
   ofAgent: (uid: string): Promise<{ items: AgentAssignment[] }> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
-  change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
+  change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
-  roll: (id: string, revision: number, batchPercent: number): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent }),
+  roll: (id: string, revision: number, batchPercent: number, strategy?: Strategy): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent, strategy }),
+  approve: (id: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/approve`),
   stop: (id: string, verb: 'pause' | 'abort', reason: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/${verb}`, reason ? { reason } : {}),
   /** Forgives the faults that were seen, so only those: with another version there may be more. */
   resume: (id: string, etag: string | null): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/resume`, {}, etag),
@@ -103,13 +108,13 @@ export const assignments = {
 };
 
 /** The command that rolls a revision out, or goes back to one. */
-export function rollCommand(verb: 'set-revision' | 'rollback', id: string, revision: number, batchPercent: number): string {
-  return `muster assignments ${verb} ${shellQuote(id)} ${revision} --batch-percent ${batchPercent}`;
+export function rollCommand(verb: 'set-revision' | 'rollback', id: string, revision: number, batchPercent: number, strategy?: Strategy): string {
+  return `muster assignments ${verb} ${shellQuote(id)} ${revision}${strategy?.stages?.length ? '' : ` --batch-percent ${batchPercent}`}${strategyFlags(strategy)}`;
 }
 
 /** The command that changes whom an assignment reaches, and in which steps. */
-export function setCommand(id: string, { selector, priority, percent }: { selector: string; priority: number; percent: number }): string {
-  return `muster assignments set ${shellQuote(id)} ${selectorFlag(selector)} ${priority < 0 ? `--priority=${priority}` : `--priority ${priority}`} --batch ${percent}`;
+export function setCommand(id: string, { selector, priority, percent }: { selector: string; priority: number; percent: number }, strategy?: Strategy): string {
+  return `muster assignments set ${shellQuote(id)} ${selectorFlag(selector)} ${priority < 0 ? `--priority=${priority}` : `--priority ${priority}`}${strategy?.stages?.length ? '' : ` --batch ${percent}`}${strategyFlags(strategy)}`;
 }
 
 /** Everybody is asked for by name, not by leaving something out. */
@@ -120,6 +125,6 @@ export function planCommand(verb: 'create' | 'preview', plan: Plan): string {
   const words = [`muster assignments ${verb} ${shellQuote(plan.config || 'NAME')}`, selectorFlag(plan.selector)];
   if (plan.revision !== null) words.push(`--revision ${plan.revision}`);
   if (plan.priority !== 0) words.push(plan.priority < 0 ? `--priority=${plan.priority}` : `--priority ${plan.priority}`);
-  if (verb === 'create') words.push(`--batch-percent ${plan.batch_percent}`);
-  return words.join(' ');
+  if (verb === 'create' && !plan.strategy?.stages?.length) words.push(`--batch-percent ${plan.batch_percent}`);
+  return words.join(' ') + (verb === 'create' ? strategyFlags(plan.strategy) : '');
 }

@@ -30,9 +30,13 @@ export function objectHref(object: string): string | null {
   if (kind === 'assignment') return `/assignments/${encodeURIComponent(id)}`;
   if (kind === 'host') return hostHref({ name: id });
   if (kind === 'agent') return `/agents/${encodeURIComponent(id)}`;
+  if (kind === 'image' || kind === 'volume') return `/${kind}s`;
+  if (kind === 'backup' || kind === 'backup-target') return '/volumes';
+  if (kind === 'task') return `/tasks/${encodeURIComponent(id)}`;
+  if (kind === 'host-upgrade') return '/upgrades';
   if (kind === 'domain') return '/domains';
   if (kind === 'join-token') return '/hosts/add';
-  return kind === 'user' || kind === 'api-token' ? '/settings' : null;
+  return kind === 'user' || kind === 'api-token' || kind === 'webhook' ? '/settings' : null;
 }
 
 /** What was done, as people say it, with what comes after the object where that is parted. The API's word is shown beside. */
@@ -52,6 +56,15 @@ const DONE: Record<string, string> = {
   'host.drain': 'drained', 'host.undrain': 'undrained', 'host.failover': 'failed over', 'host.fence': 'fenced', 'host.return': 'recorded the return of',
   'host.mesh': 'changed the mesh settings of', 'domain.add': 'added', 'domain.remove': 'removed', 'domain.retry': 'retried the certificate of', 'ingress.change': 'changed',
   'ingress-certificate.issue': 'obtained', 'ingress-certificate.upload': 'uploaded', 'ingress-certificate.remove': 'deleted',
+  'assignment.approve': 'approved a stage of', 'assignment.await-approval': 'requested approval for', 'assignment.failure': 'tolerated a failure in',
+  'assignment.rollback': 'started rolling back', 'assignment.rolled-back': 'rolled back',
+  'build.start': 'started a build in', 'build.cancel': 'cancelled build', 'job.run': 'ran a job of', 'job.cancel': 'cancelled job',
+  'image.push': 'pushed', 'image.delete': 'deleted', 'image.prune': 'pruned', 'volume.delete': 'deleted',
+  'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported',
+  'backup-schedule.set': 'scheduled backups of', 'backup-schedule.delete': 'removed the backup schedule of', 'backup-target.set': 'set', 'backup-target.delete': 'removed',
+  'restore.start': 'started a restore in', 'restore.switch': 'switched to restored volumes in', 'restore.fail': 'recorded a failed restore in',
+  'agent_binary.upload': 'uploaded', 'host_upgrade.start': 'started', 'host_upgrade.cancel': 'cancelled', 'host_upgrade.end': 'finished',
+  'service.exec': 'ran a command in', 'service.port_forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
 };
 
 /** What a filter can be, with the words that it is known by. */
@@ -65,10 +78,18 @@ export function actionWords(action: string): string {
 /** "made assignment", for a list of actions; where the words say of what already, no more. */
 export function actionSentence(action: string): string {
   const [kind = ''] = action.split('.');
-  return kind === 'session' ? actionWords(action) : `${actionWords(action)} ${kind === 'label' ? 'agent' : objectWords(kind)}`;
+  return kind === 'session' ? actionWords(action) : `${actionWords(action)} ${objectWords(OBJECTS[action] ?? OBJECTS[kind] ?? kind)}`;
 }
 
-const KINDS: Record<string, string> = { config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token' };
+/** What actions are about, where their name does not say. */
+const OBJECTS: Record<string, string> = {
+  agent_binary: 'agent-binary', host_upgrade: 'host-upgrade',
+  label: 'agent', 'build.cancel': 'task', 'build.start': 'project', 'job.cancel': 'task', 'job.run': 'service', restore: 'project', 'backup.start': 'volume', 'backup-schedule': 'volume',
+};
+const KINDS: Record<string, string> = {
+  'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
+  config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token',
+};
 
 /** "configuration web", "assignment 7". */
 export function objectWords(object: string): string {
@@ -85,7 +106,7 @@ function text(field: string, value: unknown): string | null {
   if (field === 'hash' && typeof value === 'string') return value.slice(0, 12);
   if (typeof value === 'string') return value === '' ? 'nothing' : value;
   if (Array.isArray(value) && value.every((one) => typeof one === 'string')) return value.join(', ') || 'none';
-  if (typeof value === 'object' && Object.values(value).every((one) => typeof one === 'string')) return Object.entries(value).map(([key, one]) => `${key}=${one}`).join(', ') || 'none';
+  if (typeof value === 'object' && Object.values(value).every((one) => typeof one !== 'object' || Array.isArray(one)) && !Array.isArray(value)) return Object.entries(value).map(([key, one]) => `${key}=${one}`).join(', ') || 'none';
   return JSON.stringify(value);
 }
 

@@ -7,11 +7,13 @@ export interface Field {
   path: string;
   label: string;
   type: 'text' | 'pem' | 'number' | 'flag' | 'pairs' | 'list';
-  only?: ConnectionKind;
+  /** The kind, or the one destination, that has this field. */
+  only?: ConnectionKind | 'own_metrics';
   example?: string;
 }
 
 export const FIELDS: Field[] = [
+  { path: 'this_server', label: 'Send to this server, for throughput and the telemetry gate', type: 'flag', only: 'own_metrics' },
   { path: 'endpoint', label: 'Endpoint', type: 'text' },
   { path: 'headers', label: 'Headers', type: 'pairs', example: 'Authorization=Bearer ${secret:NAME}' },
   { path: 'heartbeat_interval_seconds', label: 'Heartbeat interval (s)', type: 'number', only: 'opamp' },

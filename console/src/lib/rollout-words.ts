@@ -41,6 +41,7 @@ export function progressWords({ unhealthy = 0, progress: { eligible, applied, ap
 /** Its state as a mark. One that is done and that some agents could not apply is not as it should be. */
 export function assignmentMark(one: Assignment): Mark {
   const { failed } = one.progress;
+  if (one.stage?.phase === 'awaiting approval') return { word: 'awaiting approval', shape: 'diamond', tone: 'warn', means: 'the next stage starts when an operator approves it' };
   if (one.state === 'done' && failed === 0 && one.unhealthy) {
     return { word: `done, ${number(one.unhealthy)} unhealthy`, shape: 'cross', tone: 'bad', means: 'some agents applied it and report that they are unhealthy' };
   }
@@ -67,8 +68,12 @@ export function pauseTitle(one: Assignment, now: number): string {
   const told = when === null || when === 'now' ? '' : ` ${when}`;
   if (!one.pause || one.pause.kind === 'operator') return `Paused by an operator${told}.`;
   const failed = Math.max(1, one.progress.failed);
-  const why = { failed: `${count(failed, 'agent')} failed`, 'health lost': 'an agent became unhealthy', 'no answer': 'an agent did not respond', left: 'the agents in a batch disconnected before any applied it' };
-  return `Paused automatically${told}: ${why[one.pause.kind] ?? one.pause.kind}.`;
+  const why = {
+    failed: `${count(failed, 'agent')} failed`, 'health lost': 'an agent became unhealthy', 'no answer': 'an agent did not respond', left: 'the agents in a batch disconnected before any applied it',
+    'restart loop': 'an agent keeps restarting', disconnected: 'an agent disconnected', telemetry: 'updated agents stopped delivering telemetry', 'no canary': 'no connected agent matches the canary selector',
+  };
+  const what = one.state === 'rolling back' ? 'Rolling back' : one.state === 'rolled back' ? 'Rolled back' : 'Paused';
+  return `${what} automatically${told}: ${why[one.pause.kind] ?? one.pause.kind}.`;
 }
 
 /** "otelcol on edge-08.eu.example.net": agents share names, so the host tells which one it is. */
@@ -77,8 +82,12 @@ export function pausedAt(pause: NonNullable<Assignment['pause']>): string {
   return pause.host ? `${name} on ${oneLine(pause.host, 80)}` : name;
 }
 
+/** Whether its stages are other than equal batches. */
+export const isStaged = ({ rollout_strategy }: Assignment): boolean => Boolean(rollout_strategy?.stages?.length || rollout_strategy?.canary);
+
 /** "batch 2 of 4"; null when all go at once, or when it is over. */
 export function batchPlace(one: Assignment): string | null {
+  if (isStaged(one)) return one.stage && (one.state === 'rolling' || one.state === 'paused') ? `stage ${number(one.stage.number)}` : null;
   const { eligible, released } = one.progress;
   const all = Math.ceil(eligible / batchSize(eligible, one.rollout_batch_percent ?? one.batch_percent));
   if (all < 2 || (one.state !== 'rolling' && one.state !== 'paused')) return null;
@@ -99,7 +108,10 @@ export function assignmentSentence(one: Assignment): string {
     done: `${what} is assigned`,
     aborted: `The rollout of ${what} was aborted`,
     clearing: `${one.config} is being cleared`,
+    'rolling back': `${what} is being rolled back`,
+    'rolled back': `${what} was rolled back`,
   };
+  if (one.state === 'rolling back' || one.state === 'rolled back') return `${words[one.state]}.`;
   return `${words[one.state] ?? `${what}: ${one.state}`}. ${progressWords(one)}`;
 }
 
@@ -108,8 +120,9 @@ export function assignmentsSentence(all: Assignment[], total: number): string {
   const having = (is: (one: Assignment) => boolean): number => all.filter(is).length;
   const rolling = having((one) => one.state === 'rolling');
   const paused = having((one) => one.state === 'paused');
+  const back = having((one) => one.state === 'rolling back' || one.state === 'rolled back');
   const ill = having((one) => one.state !== 'paused' && one.progress.failed > 0);
-  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused` : '', ill ? `${number(ill)} with failed agents` : ''].filter(Boolean).join(', ');
+  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused` : '', back ? `${number(back)} rolled back` : '', ill ? `${number(ill)} with failed agents` : ''].filter(Boolean).join(', ');
   return `${count(total, 'assignment')}${now ? `: ${now}` : ', no rollouts in progress'}.`;
 }
 
@@ -121,6 +134,12 @@ export function selectorWords(selector: string): string {
 /** How many agents one batch releases: a share of those that are eligible, and at least one. */
 export function batchSize(agents: number, percent: number): number {
   return Math.max(1, Math.ceil((agents * percent) / 100));
+}
+
+/** "in stages of 1, 9 and 30", from the number of agents in each. */
+export function stageWords(sizes: number[]): string {
+  if (sizes.length < 2) return 'all at once';
+  return sizes.length > 6 ? `in ${number(sizes.length)} stages` : `in stages of ${sizes.slice(0, -1).map(number).join(', ')} and ${number(sizes.at(-1) ?? 0)}`;
 }
 
 /** "in 10 batches of 4", "all at once". */

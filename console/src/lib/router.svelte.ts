@@ -4,14 +4,15 @@ export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
   | { page: 'packages' | 'connections' | 'certificates' | 'domains' | 'mesh' }
+  | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
   | { page: 'revision'; name: string; number: number }
-  | { page: 'assignment' | 'deployment'; id: string }
+  | { page: 'assignment' | 'deployment' | 'task'; id: string }
   | { page: 'host'; host: string }
   | { page: 'project'; project: string }
-  | { page: 'service'; project: string; service: string };
+  | { page: 'service' | 'terminal'; project: string; service: string };
 
 class Router {
   path = $state(window.location.pathname);
@@ -55,6 +56,11 @@ const PLAIN: Record<string, Route> = {
   certificates: { page: 'certificates' },
   domains: { page: 'domains' },
   mesh: { page: 'mesh' },
+  builds: { page: 'builds' },
+  jobs: { page: 'jobs' },
+  images: { page: 'images' },
+  volumes: { page: 'volumes' },
+  upgrades: { page: 'upgrades' },
   connect: { page: 'connect' },
 };
 
@@ -68,12 +74,14 @@ export function routeOf(path: string): Route {
   if (first === 'connections' && third === 'revisions' && /^\d{1,9}$/.test(fourth ?? '')) return { page: 'connection', name: second, number: Number(fourth) };
   if (first === 'configs' && third === 'edit' && fourth === undefined) return { page: 'edit', name: second };
   if (first === 'services' && third && fourth === undefined) return { page: 'service', project: second, service: third };
+  if (first === 'services' && third && fourth === 'terminal') return { page: 'terminal', project: second, service: third };
   if (third !== undefined) return { page: 'missing' };
   if (first === 'hosts') return second === 'add' ? { page: 'add-host' } : { page: 'host', host: second };
   if (first === 'packages') return { page: 'package', name: second };
   if (first === 'connections') return { page: 'connection', name: second };
   if (first === 'projects') return { page: 'project', project: second };
   if (first === 'deployments') return { page: 'deployment', id: second };
+  if (first === 'tasks') return { page: 'task', id: second };
   if (first === 'agents') return { page: 'agent', uid: second };
   if (first === 'configs') return { page: 'config', name: second };
   return first === 'assignments' ? { page: 'assignment', id: second } : { page: 'missing' };
@@ -84,7 +92,7 @@ export function parentOf(route: Route): string | null {
   if (route.page === 'agent') return '/agents';
   if (route.page === 'config') return '/configs';
   if (route.page === 'package' || route.page === 'connection') return `/${route.page}s`;
-  if (route.page === 'host') return '/hosts';
+  if (route.page === 'host' || route.page === 'upgrades') return '/hosts';
   if (['project', 'service', 'logs', 'deployments'].includes(route.page)) return '/services';
   if (route.page === 'deployment') return '/deployments';
   if (route.page === 'revision') return configHref(route.name);

@@ -32,6 +32,15 @@ export interface Place {
 
 const CA = '/etc/otelcol/muster-ca.pem';
 
+/** Its one step comes from the server: see SupervisorInstall.svelte. */
+const MUSTER_SUPERVISOR: Guide = {
+  id: 'muster',
+  label: 'Collector with supervisor',
+  needsToken: true,
+  note: 'Installs muster supervisor as a systemd unit. It runs the Collector unprivileged, applies the configuration you assign, and returns to the last healthy one if that fails.',
+  steps: [],
+};
+
 /** The address for agents: as the server says, or made from the address of this console. */
 export function placeOf(
   overview: { opamp_endpoint: string | null; ca_fingerprint: string | null } | null,
@@ -48,7 +57,7 @@ export function guides(place: Place): Guide[] {
   const ws = place.endpoint.replace(/^http/, 'ws');
   const http = place.endpoint.replace(/^ws/, 'http');
   const trust: Trust = ws.startsWith('ws:') ? 'none' : place.ownAuthority ? 'own' : 'system';
-  return [supervisor(ws, trust), extension(ws, trust), library(ws, http, trust), host(), demo()];
+  return [MUSTER_SUPERVISOR, supervisor(ws, trust), extension(ws, trust), library(ws, http, trust), host(), demo()];
 }
 
 /** Whom agents trust: nobody (no TLS), this server's own authority, or those that their system trusts. */
@@ -97,9 +106,9 @@ storage:
 `;
   return {
     id: 'supervisor',
-    label: 'Collector with supervisor',
+    label: 'Upstream supervisor',
     needsToken: true,
-    note: 'The supervisor runs the Collector, applies the configuration you assign and reports the result. Muster does not send restart commands.',
+    note: "OpenTelemetry's supervisor runs the Collector, applies the configuration you assign and reports the result.",
     steps: [
       ...trustSteps(trust),
       { says: 'Save this supervisor configuration.', name: 'supervisor.yaml', text },

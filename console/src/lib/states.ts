@@ -46,6 +46,8 @@ const ASSIGNMENT: Record<string, Mark> = {
   paused: { word: 'paused', shape: 'half', tone: 'bad', means: 'on hold until resumed, aborted or rolled back' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'offered to all matching agents' },
   aborted: { word: 'aborted', shape: 'cross', tone: 'idle', means: 'stopped; agents that received the revision keep it' },
+  'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'a gate failed; agents are returning to their previous revision' },
+  'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'a gate failed; agents returned to their previous revision' },
   clearing: { word: 'clearing', shape: 'arrow', tone: 'idle', means: 'clearing its configuration from agents before deletion' },
 };
 
@@ -134,9 +136,18 @@ const MESH: Record<string, Mark> = {
   unsupported: { word: 'unsupported', shape: 'barred', tone: 'warn', means: 'the host agent is too old for the mesh' },
 };
 
+/** Builds, job runs, backups, restores, upgrades and webhook deliveries share their states' names. */
+const TASK: Record<string, Mark> = Object.fromEntries(([
+  ['ring', 'idle', 'waiting to start', ['queued', 'pending']],
+  ['arrow', 'info', 'in progress', ['running', 'cancelling', 'uploading', 'deleting', 'copying', 'starting', 'loading', 'downloading', 'restarting']],
+  ['check', 'ok', 'finished successfully', ['succeeded', 'done', 'upgraded', 'delivered']],
+  ['cross', 'bad', 'did not succeed', ['failed', 'timed_out', 'lost', 'rolled_back']],
+  ['dash', 'idle', 'was not carried out', ['cancelled', 'skipped', 'unchanged']],
+] as const).flatMap(([shape, tone, means, states]) => states.map((state) => [state, { word: state.replace('_', ' '), shape, tone, means }])));
+
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST,
+  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST, task: TASK,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);

@@ -30,6 +30,9 @@ export function number(amount: number): string {
   return String(amount).replace(/\B(?=(\d{3})+$)/g, '\u202f');
 }
 
+/** Three significant digits: "0.25", "1.2K". */
+export const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 }).format;
+
 /** The agents that match something, in words that agree with their number. */
 export function matching(amount: number): string {
   return `${count(amount, 'agent')} that ${amount === 1 ? 'matches' : 'match'}`;

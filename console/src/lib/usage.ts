@@ -13,7 +13,7 @@ export interface Usage {
   points: UsagePoint[];
 }
 
-export type Series = [times: number[], values: (number | null)[]];
+export type Series = [times: number[], values: (number | null)[], ...more: (number | null)[][]];
 
 /** One metric since a time. Missing samples become a null, so that the chart shows a gap instead of a line. */
 export function seriesOf({ points, interval_seconds }: Usage, metric: keyof UsagePoint, since: number): Series {

@@ -6,6 +6,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import Notice from '../components/Notice.svelte';
+  import Pipelines from '../components/Pipelines.svelte';
   import RestartAgent from '../components/RestartAgent.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import { api, ApiError, type AgentDetail } from '../lib/api';
@@ -80,6 +81,7 @@
       <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'timeline', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
     </header>
     <RestartAgent {agent} />
+    <Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />
     <AgentReport {agent} ondone={() => paced.soon()} />
     <ForgetAgent {agent} />
   {:else if !error}

@@ -9,8 +9,10 @@
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutActions from '../components/RolloutActions.svelte';
+  import RolloutChart from '../components/RolloutChart.svelte';
   import Section from '../components/Section.svelte';
   import StageBar from '../components/StageBar.svelte';
+  import StageStatus from '../components/StageStatus.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import Age from '../components/Age.svelte';
   import { api } from '../lib/api';
@@ -20,6 +22,7 @@
   import { assignmentMark, assignmentSentence, formerOf, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { agentHref, assignmentHref, configHref, router } from '../lib/router.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { strategyFacts } from '../lib/strategy';
   import { count, number, oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
@@ -48,7 +51,8 @@
     { name: kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
-    { name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` },
+    ...(one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
+    ...(one.rollout_strategy ? strategyFacts(one.rollout_strategy) : []),
     { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `${revisionName(seen?.revisions ?? [], former.revision)}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
     { name: 'Created', value: made },
     { name: 'Updated', value: changed },
@@ -87,12 +91,14 @@
           <bdi>{visible(one.pause.text)}</bdi>
         </Notice>
       {/if}
-      <StageBar assignment={one} />
+      {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}
+      <StageStatus assignment={one} />
       {#if left.length > 0}<p class="muted small">{count(one.progress.matched, 'agent')} match; of those {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}
       <RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {roll} ondone={() => watched.soon()} />
       {#if seen.failed.items.length > 0}
         <Section title="Failures" aside={count(seen.failed.total, 'agent')}><FailureGroups agents={seen.failed.items} /></Section>
       {/if}
+      <RolloutChart {id} moving={one.state === 'rolling' || one.state === 'rolling back'} />
       <div class="two">
         <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} {state} onstate={show} /></Section></div>
         <div>
@@ -103,6 +109,7 @@
       <AsCommand
         command="muster assignments show {shellQuote(id)}" call={curl(window.location.origin, `${api.base}/assignments/${encodeURIComponent(id)}`)}
         more={[
+          ...(one.stage?.phase === 'awaiting approval' ? [{ name: 'approve', text: `muster assignments approve ${shellQuote(id)}` }] : []),
           ...(one.state === 'rolling' ? [{ name: 'pause', text: `muster assignments pause ${shellQuote(id)}` }] : []),
           ...(one.state === 'paused' ? [{ name: 'resume', text: `muster assignments resume ${shellQuote(id)}` }] : []),
           ...(one.state === 'rolling' || one.state === 'paused' ? [{ name: 'abort', text: `muster assignments abort ${shellQuote(id)}` }] : []),

@@ -9,14 +9,16 @@
   import PreviewTable from '../components/PreviewTable.svelte';
   import Section from '../components/Section.svelte';
   import SelectorInput from '../components/SelectorInput.svelte';
-  import { api, asApiError, type ApiError, type Assignment } from '../lib/api';
+  import StrategyFields from '../components/StrategyFields.svelte';
+  import { api, asApiError, type ApiError, type Assignment, type Strategy } from '../lib/api';
   import { kindOf, namesLike, revisionName, revisionsOf, type RevisionChoice } from '../lib/assignable';
   import { assignments, planCommand, takenOver, type Plan, type Preview } from '../lib/assignments';
   import { live } from '../lib/live.svelte';
-  import { batchWords, selectorWords } from '../lib/rollout-words';
+  import { batchWords, selectorWords, stageWords } from '../lib/rollout-words';
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
+  import { changedFields, formOf, formProblem, PRESELECTED, strategyOf } from '../lib/strategy';
   import { count, matching, number, oneLine, visible } from '../lib/text';
 
   const asked = new URLSearchParams(router.search);
@@ -24,6 +26,10 @@
     config: asked.get('config') ?? '', revision: Number(asked.get('revision')) || null, selector: asked.get('selector') ?? '', priority: Number(asked.get('priority')) || 0,
     batch_percent: Number(asked.get('batch')) || 10,
   });
+  let form = $state(formOf(PRESELECTED, asked));
+  // on_failure is always stored, so that later rollouts do not preselect rollback over a chosen pause.
+  const strategy = $derived<Strategy>(formProblem(form) ? {} : { ...strategyOf(form), on_failure: form.on_failure });
+  const staged = $derived(Boolean(strategy.stages?.length || strategy.canary));
   let known = $state.raw<Assignment[]>([]);
   let names = $state.raw<string[]>([]);
   let revisions = $state.raw<RevisionChoice[]>([]);
@@ -35,7 +41,7 @@
   let busy = $state(false);
   let turn = 0;
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const wanted = $derived(JSON.stringify([plan.config, plan.revision, plan.selector, plan.priority]));
+  const wanted = $derived(JSON.stringify([plan.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent]));
   const kind = $derived(kindOf(plan.config));
   const fresh = $derived(preview !== null && previewed === wanted);
   const selectorFault = $derived(fault?.field === 'selector' ? fault : null);
@@ -62,7 +68,7 @@
     clearTimeout(timer);
     timer = setTimeout(() => void look(question), 300);
     // The address holds the plan, so that a reload or a link gives it again.
-    const kept = new URLSearchParams(Object.entries({ config: plan.config, revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent) }).filter(([, value]) => value));
+    const kept = new URLSearchParams(Object.entries({ config: plan.config, revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, PRESELECTED) }).filter(([, value]) => value));
     untrack(() => router.go(`/new-assignment${kept.size ? `?${kept}` : ''}`, true));
   });
   $effect(() => {
@@ -80,7 +86,7 @@
     if (!plan.config) return;
     const mine = ++turn;
     try {
-      const answer = await assignments.preview($state.snapshot(plan));
+      const answer = await assignments.preview({ ...plan, strategy });
       if (mine !== turn) return;
       [preview, previewed, fault] = [answer, question, null];
     } catch (cause) {
@@ -93,7 +99,7 @@
     busy = true;
     error = null;
     try {
-      const { value } = await assignments.create($state.snapshot(plan));
+      const { value } = await assignments.create({ ...plan, strategy });
       router.go(assignmentHref(value.id));
     } catch (cause) {
       error = asApiError(cause);
@@ -109,7 +115,7 @@
     if (!preview || !fresh) return `${plan.config} for ${oneLine(selectorWords(plan.selector), 80)}`;
     if (preview.matched === 0) return 'No agents match. Agents that match later will receive it.';
     if (preview.changes === 0) return `None of the ${matching(preview.matched)} would change.`;
-    return `${number(preview.changes)} of ${matching(preview.matched)} would get ${plan.config} ${revisions[0] ? revisionName(revisions, plan.revision ?? revisions[0].number) : ''}, ${batchWords(preview.changes, plan.batch_percent)}.`;
+    return `${number(preview.changes)} of ${matching(preview.matched)} would get ${plan.config} ${revisions[0] ? revisionName(revisions, plan.revision ?? revisions[0].number) : ''}, ${staged && preview.stages ? stageWords(preview.stages) : batchWords(preview.changes, plan.batch_percent)}.`;
   });
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
@@ -118,7 +124,7 @@
     if (fault) return selectorFault ? 'The selector is invalid.' : 'The preview is unavailable.';
     if (!Number.isInteger(plan.priority)) return 'Priority must be an integer.';
     if (!Number.isInteger(plan.batch_percent) || plan.batch_percent < 1 || plan.batch_percent > 100) return 'Batch size must be 1 to 100 percent.';
-    return fresh ? null : 'Loading preview.';
+    return formProblem(form) ?? (fresh ? null : 'Loading preview.');
   });
 </script>
 
@@ -150,9 +156,9 @@
         Kubernetes selector syntax: <code>key=value</code>, <code>key in (a, b)</code>, <code>!key</code>, separated by commas. Matches attributes and labels.
       </p>
       <label>Batch size (% of agents)
-        <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={plan.batch_percent} /> <span class="muted">{reach ? batchWords(reach, plan.batch_percent) : '100 is all at once'}</span></span>
+        <span class="line"><input class="field number" type="number" min="1" max="100" disabled={Boolean(strategy.stages?.length)} bind:value={plan.batch_percent} /> <span class="muted">{strategy.stages?.length ? 'replaced by growing stages' : reach ? batchWords(reach, plan.batch_percent) : '100 is all at once'}</span></span>
       </label>
-      <p class="small muted">Each batch starts after the previous one has applied the revision. The rollout pauses when an agent fails, becomes unhealthy or does not respond for 5 minutes.</p>
+      <StrategyFields bind:form />
       <label>Priority
         <span class="line"><input class="field number" type="number" step="1" bind:value={plan.priority} /> <span class="muted">the highest priority wins; ties go to the older assignment</span></span>
       </label>
@@ -176,7 +182,7 @@
       </Section>
     </div>
   </div>
-  <AsCommand command={planCommand('create', plan)} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', plan) }]} />
+  <AsCommand command={planCommand('create', { ...plan, strategy })} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', plan) }]} />
 </div>
 
 <style>

@@ -21,7 +21,7 @@
     { id: 'no', head: 'ID', least: 56 }, { id: 'state', head: 'State', least: 104 }, { id: 'name', head: 'Assignment', least: 160 }, { id: 'priority', head: 'Priority', least: 60, fold: 3 },
     { id: 'progress', head: 'Progress', least: 220, fold: 1, label: '', class: 'wide' }, { id: 'changed', head: 'Updated', least: 80, fold: 2 },
   ];
-  const STATES = ['rolling', 'paused', 'done', 'aborted', 'clearing'];
+  const STATES = ['rolling', 'paused', 'rolling back', 'rolled back', 'done', 'aborted', 'clearing'];
   const filter = $derived(Object.fromEntries([...new URLSearchParams(router.search)].filter(([key, value]) => ['config', 'state', 'cursor'].includes(key) && value)));
   const list = new Watched(() => assignments.list(filter));
   $effect(() => list.follow('assignments'));

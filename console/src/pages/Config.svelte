@@ -8,6 +8,7 @@
   import Notice from '../components/Notice.svelte';
   import RevisionList from '../components/RevisionList.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
+  import Pipelines from '../components/Pipelines.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import { api } from '../lib/api';
@@ -87,6 +88,7 @@
     </div>
     <div class="two">
       <div>
+        <Pipelines path="{configs.path(name)}/pipelines?revision={config.revision}&from=0" />
         <Section title="Revision {config.revision}" aside={count(config.files.length, 'file')}><FilesView files={config.files} /></Section>
       </div>
       <div>

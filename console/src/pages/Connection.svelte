@@ -34,7 +34,7 @@
   function facts(destination: Destination): Fact[] {
     const { values } = destinationForm('', destination);
     const shown = FIELDS.filter(({ path }) => values[path]);
-    return shown.map(({ path, label, type }) => ({ name: label, value: type === 'pem' ? 'configured' : (values[path] ?? '').replaceAll('\n', ', '), code: true }));
+    return shown.map(({ path, label, type }) => ({ name: path === 'this_server' ? 'Sent to this server' : label, value: type === 'pem' ? 'configured' : (values[path] ?? '').replaceAll('\n', ', '), code: true }));
   }
 
   function saved(): void {

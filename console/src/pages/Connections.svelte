@@ -31,7 +31,7 @@
 {#snippet cell(id: string, profile: ConnectionProfile)}
   {#if id === 'name'}<a href={connectionPath(profile.name)} data-row>{profile.name}</a>
   {:else if id === 'kind'}{KINDS[profile.kind]}
-  {:else if id === 'endpoints'}{#each destinationsOf(profile.settings) as [name, { endpoint }] (name)}<p class="mono">{oneLine(endpoint || '–')}</p>{/each}
+  {:else if id === 'endpoints'}{#each destinationsOf(profile.settings) as [name, { endpoint, this_server }] (name)}<p class="mono">{this_server ? 'this server' : oneLine(endpoint || '–')}</p>{/each}
   {:else if id === 'revision'}{profile.revision}
   {:else if id === 'assignments'}{number(profile.assignments)}
   {:else}<Age time={profile.updated_at} />{/if}

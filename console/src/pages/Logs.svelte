@@ -96,7 +96,7 @@
     <p>Logs are shown per project or service: <a href="/services">choose one</a>.</p>
   {:else}
     {#if service}
-      <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs', here: true }, { href: logsHref(project), name: 'Project logs' }]} />
+      <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs', here: true }, { href: `${serviceHref(project, service)}/terminal`, name: 'Terminal' }, { href: logsHref(project), name: 'Project logs' }]} />
     {:else}
       <PartsNav label="Project pages" parts={[{ href: projectHref(project), name: 'Project' }, { href: logsHref(project), name: 'Logs', here: true }, { href: `/deployments?project=${encodeURIComponent(project)}`, name: 'Deployments' }]} />
     {/if}

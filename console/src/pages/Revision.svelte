@@ -8,6 +8,7 @@
   import DiffView from '../components/DiffView.svelte';
   import Fault from '../components/Fault.svelte';
   import FilesView from '../components/FilesView.svelte';
+  import Pipelines from '../components/Pipelines.svelte';
   import Section from '../components/Section.svelte';
   import { api } from '../lib/api';
   import { configs } from '../lib/configs';
@@ -67,6 +68,7 @@
         </div>
       {:else}<p class="muted small">No earlier revision</p>{/if}
     </Section>
+    <Pipelines path="{configs.path(name)}/pipelines?revision={number}&from={against}" aside={against > 0 ? `changes since revision ${against} are marked` : null} />
     <Section title="Files" aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
     <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />
   {/if}

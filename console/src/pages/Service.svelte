@@ -63,7 +63,7 @@
       <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} />
       {#if service}<p><StatusMark kind="service" word={service.state} /></p>{/if}
     </header>
-    <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }]} />
+    <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }, { href: `${serviceHref(project, name)}/terminal`, name: 'Terminal' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if service && seen}
       {#if last && (!isOver(last) || last.state === 'rolled back')}

@@ -8,6 +8,7 @@
   import RegistryList from '../components/RegistryList.svelte';
   import Section from '../components/Section.svelte';
   import UserList from '../components/UserList.svelte';
+  import Webhooks from '../components/Webhooks.svelte';
   import { ROLE_WORDS, ROLES } from '../lib/access';
   import { api } from '../lib/api';
   import { session } from '../lib/session.svelte';
@@ -29,11 +30,12 @@
     <Section title="Enrolment tokens"><EnrolTokens /></Section>
     <Section title="API tokens"><ApiTokens /></Section>
     <Section title="Registry credentials"><RegistryList /></Section>
+    <Section title="Webhooks">{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<Webhooks />{/if}</Section>
     <Section title="Change password"><PasswordForm /></Section>
   </div>
   <AsCommand
     command="muster users create NAME --role operator" call={curl(window.location.origin, `${api.base}/users`)}
-    more={[{ name: 'enrolment', text: 'muster tokens list' }, { name: 'token', text: 'muster api-tokens create LABEL --role viewer' }, { name: 'registry', text: 'muster registries set REGISTRY -u USER' }]} />
+    more={[{ name: 'enrolment', text: 'muster tokens list' }, { name: 'token', text: 'muster api-tokens create LABEL --role viewer' }, { name: 'registry', text: 'muster registries set REGISTRY -u USER' }, { name: 'webhooks', text: 'muster webhooks list' }]} />
 </div>
 
 <style>

@@ -1,0 +1,67 @@
+// Staged rollouts, their timeline, and pipeline graphs.
+import assert from 'node:assert/strict';
+import { signInTo } from './chromium.mjs';
+import { confirm, look, open, press, summary, uidOf, write } from './steps.mjs';
+
+async function lateFailure(page, server) {
+  await server.api('POST', '/assignments', { config: 'node', revision: 1, selector: 'tier=worker', batch_percent: 100 });
+  await server.waitFor('/assignments/5', ({ progress }) => progress.applied === 20);
+  const revisionOf = (agent) => (Object.values(agent.state.files).join().includes('10s') ? 2 : 1);
+  await signInTo(page, server, '/assignments/5?roll=2');
+  assert.equal(await page.getByLabel('On failure').inputValue(), 'rollback');
+  await page.getByLabel('Batch size').fill('10');
+  await page.getByLabel('Soak time').fill('600');
+  await confirm(page, 'Roll out to 20 agents');
+  await page.getByText(/Stage 1 is soaking, \d+ min left/).waitFor();
+  const updated = server.workers.filter((agent) => revisionOf(agent) === 2);
+  assert.equal(updated.length, 2);
+
+  updated[0].beforeOffer = () => (updated[0].state.healthy = true);
+  updated[0].update({ healthy: false });
+  await summary(page, 'node revision 2 was rolled back.');
+  await page.getByText(/^Rolled back automatically.*: an agent became unhealthy\.$/).waitFor();
+  await page.getByText('2 agents returned to the previous revision.').waitFor();
+  await page.getByRole('img', { name: 'Agents over time, peak 2' }).locator('canvas').waitFor();
+  assert.deepEqual(updated.map(revisionOf), [1, 1]);
+  await look(page, 'a rollout that was rolled back');
+}
+
+async function approval(page, server) {
+  await signInTo(page, server, '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds=0');
+  await page.getByText('Stages, canary, approval and gates').click();
+  await page.getByLabel('Growing stages (%)').fill('50, 10');
+  await page.getByText('Could not load the preview').waitFor();
+  await page.getByLabel('Growing stages (%)').fill('10, 50');
+  await page.getByLabel('Manual approval').selectOption('first');
+  await summary(page, 'in stages of 2, 8 and 10.');
+  await look(page, 'the rollout options');
+  await press(page, 'Assign to 20 agents');
+  await page.getByText('Stage 1 has passed its gates and awaits approval.').waitFor();
+  await summary(page, '2 of 20 agents applied');
+  await press(page, 'Approve next stage');
+  await confirm(page, 'Approve');
+  await summary(page, 'node revision 2 is assigned. 20 of 20 agents applied.');
+  await page.getByTitle('assignment.approve').waitFor();
+}
+
+async function graphs(page, server) {
+  const component = (pipeline, id) => page.getByRole('group', { name: `Pipeline ${pipeline}` }).getByRole('listitem').filter({ has: page.getByText(id, { exact: true }) });
+  await signInTo(page, server, `/agents/${uidOf(3)}`);
+  await component('metrics', 'otlphttp').getByText('429 Too Many Requests').waitFor();
+  await component('metrics', 'hostmetrics').getByText('healthy', { exact: true }).waitFor();
+
+  await open(page, '/configs/node/edit');
+  await page.getByText('No changes yet.').waitFor();
+  await write(page, 'receivers: {hostmetrics: {}}\nexporters: {debug: {}}\nservice: {pipelines: {metrics: {receivers: [hostmetrics], exporters: [debug]}}}\n');
+  await press(page, 'Save as revision 3');
+  await page.getByRole('link', { name: 'Roll out revision 3' }).waitFor();
+  await open(page, '/configs/node/revisions/3');
+  for (const [id, change] of [['hostmetrics', 'changed'], ['debug', 'added'], ['otlphttp', 'removed']]) await component('metrics', id).getByText(change).waitFor();
+  await look(page, 'the changes in a graph');
+}
+
+export const rolloutCases = [
+  ['staged: a failure during the soak rolls the first stage back, because rollback is preselected', lateFailure, { workers: 20 }],
+  ['staged: growing stages are previewed, and wait for approval', approval, { workers: 20, refusals: [422] }],
+  ["staged: the pipeline graph shows an agent's health and a revision's changes", graphs],
+];

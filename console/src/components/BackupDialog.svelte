@@ -1,0 +1,68 @@
+<!-- Backs up a volume now, or sets its backup schedule. Both choose a target and a consistency mode. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { cleanOptions, volumes, type BackupOptions, type Retention, type Target, type Volume } from '../lib/volumes';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+
+  interface Props {
+    volume: Volume;
+    targets: Target[];
+    scheduled: boolean;
+    ondone: () => void;
+    onclose: () => void;
+  }
+  const { volume, targets, scheduled, ondone, onclose }: Props = $props();
+  const MODES = {
+    stop: 'Containers that mount the volume are stopped while its files are copied.',
+    live: 'Files are copied while containers run. The copy of a database may be inconsistent.',
+    dump: "A command runs in the service's container, and its output is saved.",
+  };
+  const PERIODS = { last: 'Keep last', daily: 'Daily', weekly: 'Weekly', monthly: 'Monthly' };
+  const old = untrack(() => volume.schedule);
+  const options = $state<BackupOptions>({ ...old?.options, target: old?.options.target ?? 'server', mode: old?.options.mode ?? (old?.options.dump_command ? 'dump' : 'stop') });
+  const retention = $state<Retention>({ last: 7, daily: 0, weekly: 0, monthly: 0, ...old?.retention });
+  let cron = $state(old?.cron ?? '0 3 * * *');
+  let zone = $state(old?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);
+  let enabled = $state(true);
+  const name = $derived(`${volume.project}/${volume.name}`);
+
+  async function act(): Promise<void> {
+    if (!scheduled) await volumes.backUp(volume, cleanOptions(options));
+    else if (enabled) await volumes.schedule(volume, { cron, time_zone: zone, retention, options: cleanOptions(options) });
+    else await volumes.unschedule(volume);
+    ondone();
+  }
+</script>
+
+<ConfirmDialog title={scheduled ? `Backup schedule of ${name}` : `Back up ${name}`} action={!scheduled ? 'Back up' : enabled ? 'Save schedule' : 'Remove schedule'} {act} {onclose}>
+  <div class="form">
+    {#if scheduled && old}<label><input type="checkbox" bind:checked={enabled} /> Back up on a schedule</label>{/if}
+    {#if enabled}
+      {#if scheduled}
+        <div class="row">
+          <label>Cron expression <input class="field mono" required bind:value={cron} spellcheck="false" /></label>
+          <label>Time zone <input class="field" required bind:value={zone} spellcheck="false" /></label>
+        </div>
+        <div class="row">
+          {#each Object.entries(PERIODS) as [period, label] (period)}<label>{label} <input class="field" type="number" min="0" required bind:value={retention[period as keyof Retention]} /></label>{/each}
+        </div>
+      {/if}
+      <div class="row">
+        <label>Target <select class="field" bind:value={options.target}>{#each targets as target (target.name)}<option>{target.name}</option>{/each}</select></label>
+        <label>Consistency <select class="field" bind:value={options.mode}>{#each Object.keys(MODES) as mode (mode)}<option>{mode}</option>{/each}</select></label>
+      </div>
+      <p class="muted">{MODES[options.mode ?? 'stop']}</p>
+      {#if options.mode === 'dump'}
+        <label>Dump command <input class="field mono" required bind:value={options.dump_command} placeholder="pg_dumpall -U postgres" spellcheck="false" /></label>
+        <label>Restore command <input class="field mono" required bind:value={options.restore_command} placeholder="psql -U postgres" spellcheck="false" /></label>
+        {#if volume.services.length > 1}
+          <label>Service <select class="field" required bind:value={options.service}>{#each volume.services as service (service)}<option>{service}</option>{/each}</select></label>
+        {/if}
+      {/if}
+    {:else}<p class="muted">Existing backups are kept.</p>{/if}
+  </div>
+</ConfirmDialog>
+
+<style>
+  .row { display: grid; grid-auto-flow: column; grid-auto-columns: minmax(0, 1fr); gap: var(--u3); }
+</style>

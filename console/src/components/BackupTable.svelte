@@ -1,0 +1,52 @@
+<!-- Backups, newest first, with restore and delete. -->
+<script lang="ts">
+  import { session } from '../lib/session.svelte';
+  import { bytes, number, oneLine } from '../lib/text';
+  import { absolute } from '../lib/time';
+  import { volumes, type Backup } from '../lib/volumes';
+  import Age from './Age.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import RestoreDialog from './RestoreDialog.svelte';
+  import StatusMark from './StatusMark.svelte';
+  import Table from './Table.svelte';
+
+  const { backups, ondone }: { backups: Backup[]; ondone: () => void } = $props();
+  const COLUMNS = [
+    { id: 'volume', head: 'Volume', least: 120 }, { id: 'state', head: 'State', least: 170, fold: 1, label: '' }, { id: 'created', head: 'Started', least: 150, fold: 2 },
+    { id: 'size', head: 'Size', least: 80, fold: 3, number: true }, { id: 'target', head: 'Target', least: 110, fold: 4 }, { id: 'controls', head: 'Actions', least: 140 },
+  ];
+  const PAGE = 25;
+  let volume = $state('');
+  let shown = $state(PAGE);
+  let restoring = $state.raw<Backup | null>(null);
+  let deleting = $state.raw<Backup | null>(null);
+  const nameOf = (backup: Backup): string => `${backup.project}/${backup.volume}`;
+  const names = $derived([...new Set(backups.map(nameOf))].sort());
+  const rows = $derived(backups.filter((backup) => !names.includes(volume) || nameOf(backup) === volume));
+</script>
+
+{#snippet cell(id: string, backup: Backup)}
+  {#if id === 'volume'}{nameOf(backup)}<span class="detail">{backup.mode} mode, from {backup.host}</span>
+  {:else if id === 'state'}<StatusMark kind="task" word={backup.state} />{#if backup.error}<bdi class="detail">{oneLine(backup.error, 400)}</bdi>{/if}
+  {:else if id === 'created'}<Age time={backup.created_at} /> <span class="muted">by {backup.scheduled ? 'schedule' : oneLine(backup.created_by, 60)}</span>
+  {:else if id === 'size'}{backup.size_bytes === null ? '–' : bytes(backup.size_bytes)}
+  {:else if id === 'target'}<span title={backup.location}>{backup.target}</span>
+  {:else}
+    {#if backup.restorable && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Restore {nameOf(backup)} from {absolute(backup.created_at)}" onclick={() => (restoring = backup)}>Restore</button>{/if}
+    {#if backup.state !== 'deleting' && !session.whyNot('admin')}<button type="button" class="button plain danger" aria-label="Delete backup {backup.id}" onclick={() => (deleting = backup)}>Delete</button>{/if}
+  {/if}
+{/snippet}
+
+{#if names.length > 1}
+  <label class="small">Volume <select class="field" bind:value={volume}><option value="">all</option>{#each names as name (name)}<option>{name}</option>{/each}</select></label>
+{/if}
+<Table caption="Backups" columns={COLUMNS} rows={rows.slice(0, shown)} key={(backup) => backup.id} {cell} has={(id, backup) => id !== 'size' || backup.size_bytes !== null} none="No backups yet" />
+{#if rows.length > shown}<p class="fields"><button type="button" class="button plain" onclick={() => (shown += 4 * PAGE)}>Show more ({number(rows.length - shown)} left)</button></p>{/if}
+
+{#if restoring}<RestoreDialog backup={restoring} all={backups} {ondone} onclose={() => (restoring = null)} />{/if}
+{#if deleting}
+  {@const backup = deleting}
+  <ConfirmDialog title="Delete this backup?" action="Delete backup" danger typed={backup.volume} act={() => volumes.removeBackup(backup).then(ondone)} onclose={() => (deleting = null)}>
+    <p>The backup of {nameOf(backup)} from {absolute(backup.created_at)} is {backup.state === 'running' ? 'cancelled' : `deleted from ${backup.target}`}. This cannot be undone.</p>
+  </ConfirmDialog>
+{/if}

@@ -1,0 +1,68 @@
+<!-- Where backups are stored, and the key that decrypts them. -->
+<script lang="ts">
+  import { session } from '../lib/session.svelte';
+  import { oneLine } from '../lib/text';
+  import { volumes, type Target } from '../lib/volumes';
+  import ActButton from './ActButton.svelte';
+  import CodeView from './CodeView.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import Notice from './Notice.svelte';
+  import Table from './Table.svelte';
+
+  const { targets, ondone }: { targets: Target[]; ondone: () => void } = $props();
+  const COLUMNS = [{ id: 'name', head: 'Target', least: 100 }, { id: 'location', head: 'Location', least: 260, fold: 1, label: '', class: 'mono' }, { id: 'controls', head: 'Actions', least: 76 }];
+  const EMPTY = { name: '', location: '', endpoint: '', region: '', access_key_id: '', secret_access_key: '', ca_pem: '' };
+  let form = $state<typeof EMPTY | null>(null);
+  let removing = $state.raw<Target | null>(null);
+  let exporting = $state(false);
+  let key = $state<string | null>(null);
+  const role = $derived(session.whyNot('admin'));
+  const save = ({ name, ...fields }: typeof EMPTY) => volumes.setTarget(name, fields).then(ondone);
+</script>
+
+{#snippet cell(id: string, target: Target)}
+  {#if id === 'name'}{target.name}
+  {:else if id === 'location'}{oneLine(target.location)}{target.endpoint ? ` at ${oneLine(target.endpoint)}` : ''}
+  {:else if target.name === 'server'}<span class="muted">built in</span>
+  {:else if !role}<button type="button" class="button plain danger" aria-label="Remove {target.name}" onclick={() => (removing = target)}>Remove</button>{/if}
+{/snippet}
+
+<Table caption="Backup targets" columns={COLUMNS} rows={targets} key={(target) => target.name} {cell} />
+{#if key}
+  <Notice tone="warn" title="Backup key">
+    <p>Store it away from this server. It decrypts every backup.</p>
+    <CodeView text={key} name="age identity" numbers={false} />
+    <button type="button" class="button" onclick={() => (key = null)}>Done</button>
+  </Notice>
+{/if}
+<div class="fields">
+  <ActButton why={role} onclick={() => (form = { ...EMPTY })}>Add S3 target</ActButton>
+  {#if !role}<ActButton onclick={() => (exporting = true)}>Export backup key</ActButton>{/if}
+</div>
+
+{#if form}
+  {@const target = form}
+  <ConfirmDialog title="Add an S3 target" action={targets.some(({ name }) => name === target.name) ? 'Replace target' : 'Save target'} act={() => save(target)} onclose={() => (form = null)}>
+    <div class="form">
+      <label>Name <input class="field" required bind:value={target.name} /></label>
+      <label>Bucket and prefix <input class="field" required placeholder="s3://backups/muster" bind:value={target.location} /></label>
+      <label>Endpoint <input class="field" type="url" placeholder="defaults to AWS" bind:value={target.endpoint} /></label>
+      <label>Region <input class="field" placeholder="us-east-1" bind:value={target.region} /></label>
+      <label>Access key ID <input class="field" required autocomplete="off" bind:value={target.access_key_id} /></label>
+      <label>Secret access key <input class="field" type="password" required autocomplete="new-password" bind:value={target.secret_access_key} /></label>
+      <label>CA certificate (PEM, optional) <textarea class="field mono" rows="2" bind:value={target.ca_pem}></textarea></label>
+      <p class="muted">The server writes, reads and deletes a test object before it saves the target.</p>
+    </div>
+  </ConfirmDialog>
+{/if}
+{#if removing}
+  {@const target = removing}
+  <ConfirmDialog title="Remove the target {target.name}?" action="Remove target" danger act={() => volumes.removeTarget(target).then(ondone)} onclose={() => (removing = null)}>
+    <p>Its credentials are deleted from this server.</p>
+  </ConfirmDialog>
+{/if}
+{#if exporting}
+  <ConfirmDialog title="Export the backup key?" action="Show key" act={async () => (key = await volumes.exportKey())} onclose={() => (exporting = false)}>
+    <p>With this age identity, backups can be decrypted without Muster. The export is recorded in the audit log.</p>
+  </ConfirmDialog>
+{/if}

@@ -1,0 +1,80 @@
+<!-- The images in the built-in registry, with deletion and garbage collection. -->
+<script lang="ts">
+  import ActButton from '../components/ActButton.svelte';
+  import Age from '../components/Age.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import CodeView from '../components/CodeView.svelte';
+  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import CopyButton from '../components/CopyButton.svelte';
+  import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import Section from '../components/Section.svelte';
+  import Table from '../components/Table.svelte';
+  import { api } from '../lib/api';
+  import { session } from '../lib/session.svelte';
+  import { curl, shellQuote } from '../lib/shell';
+  import { bytes, count, oneLine } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+
+  interface Image {
+    repository: string;
+    digest: string;
+    tags: string[];
+    size_bytes: number;
+    pushed_by: string;
+    pushed_at: string;
+    releases: string[];
+  }
+  const COLUMNS = [
+    { id: 'image', head: 'Image', least: 170 }, { id: 'digest', head: 'Digest', least: 170, fold: 4 }, { id: 'size', head: 'Size', least: 80, fold: 2, number: true },
+    { id: 'releases', head: 'Used by', least: 130, fold: 1 }, { id: 'pushed', head: 'Pushed', least: 150, fold: 3 }, { id: 'controls', head: 'Actions', least: 70 },
+  ];
+  const watched = new Watched(() => api.get<{ address: string; size_bytes: number; items: Image[] }>('/images'), { repeatMs: 10_000 });
+  $effect(() => watched.follow('projects'));
+  const list = $derived(watched.value);
+  let deleting = $state.raw<Image | null>(null);
+  let pruning = $state(false);
+  const reference = (image: Image): string => `${image.repository}@${image.digest}`;
+  const remove = (image: Image) => api.write('DELETE', `/images?${new URLSearchParams({ reference: reference(image) })}`).finally(() => watched.soon());
+  const prune = async (dry_run: boolean) => (await api.write<{ manifests: string[]; freed_bytes: number }>('POST', '/images/prune', { dry_run })).value;
+</script>
+
+{#snippet cell(id: string, image: Image)}
+  {#if id === 'image'}{image.repository}<span class="detail mono">{oneLine(image.tags.join(', ')) || 'untagged'}</span>
+  {:else if id === 'digest'}<code>{image.digest.slice(7, 19)}</code> <CopyButton text="{list?.address}/{reference(image)}" what="image reference" />
+  {:else if id === 'size'}{bytes(image.size_bytes)}
+  {:else if id === 'releases'}{oneLine(image.releases.join(', ')) || '–'}
+  {:else if id === 'pushed'}<Age time={image.pushed_at} /> <span class="muted">by {oneLine(image.pushed_by, 60)}</span>
+  {:else if image.releases.length > 0}<span class="muted">in use</span>
+  {:else if !session.whyNot('operator')}<button type="button" class="button plain danger" aria-label="Delete {reference(image)}" onclick={() => (deleting = image)}>Delete</button>{/if}
+{/snippet}
+
+<svelte:head><title>Images · Muster</title></svelte:head>
+
+<div class="page">
+  <PageTitle title="Images" summary={list && `${count(list.items.length, 'image')} in the built-in registry, ${bytes(list.size_bytes)} on disk.`} />
+  <Fault what="Could not load images" error={watched.error} />
+  {#if list}
+    <div class="actions"><ActButton why={session.whyNot('admin')} onclick={() => (pruning = true)}>Prune unused images</ActButton></div>
+    <Table caption="Images" columns={COLUMNS} rows={list.items} key={reference} {cell} has={(id, image) => id !== 'releases' || image.releases.length > 0} none="No images yet" />
+    <Section title="Push an image" aside="log in with an operator's API token">
+      <CodeView name="push commands" numbers={false} text={`echo "$MUSTER_TOKEN" | docker login ${shellQuote(list.address)} --username token --password-stdin\ndocker push ${shellQuote(`${list.address}/PROJECT/NAME:TAG`)}`} />
+    </Section>
+  {/if}
+  <AsCommand command="muster images list" call={curl(window.location.origin, `${api.base}/images`)} />
+</div>
+
+{#if deleting}
+  {@const image = deleting}
+  <ConfirmDialog title="Delete this image?" action="Delete image" danger command="muster images rm {shellQuote(reference(image))}" act={() => remove(image)} onclose={() => (deleting = null)}>
+    <p><span class="mono">{reference(image)}</span> and its tags can no longer be pulled.</p>
+  </ConfirmDialog>
+{/if}
+{#if pruning}
+  <ConfirmDialog title="Prune unused images?" action="Prune" danger command="muster images prune" act={() => prune(false).finally(() => watched.soon())} onclose={() => (pruning = false)}>
+    <p>Images that a release uses, tags that users pushed and anything from the last 24 hours are kept.</p>
+    {#await prune(true)}<p class="muted">Checking</p>
+    {:then plan}<p>This deletes {count(plan.manifests.length, 'manifest')} and frees {bytes(plan.freed_bytes)}.</p>
+    {:catch error}<Fault what="Could not load the plan" {error} />{/await}
+  </ConfirmDialog>
+{/if}

@@ -1,0 +1,67 @@
+<!-- One build or job run: its result, its live log, and cancelling it. -->
+<script lang="ts">
+  import ActButton from '../components/ActButton.svelte';
+  import Age from '../components/Age.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import Fault from '../components/Fault.svelte';
+  import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import Notice from '../components/Notice.svelte';
+  import Section from '../components/Section.svelte';
+  import StatusMark from '../components/StatusMark.svelte';
+  import TaskOutput from '../components/TaskOutput.svelte';
+  import { api } from '../lib/api';
+  import { clock } from '../lib/clock.svelte';
+  import { serviceHref } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { curl, shellQuote } from '../lib/shell';
+  import { duration, KIND_NAMES, taskName, taskPath, tasks } from '../lib/tasks';
+  import { oneLine, visible } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+
+  const { id }: { id: string } = $props();
+  const watched = new Watched(() => tasks.get(id));
+  $effect(() => watched.follow('projects'));
+  let cancelling = $state(false);
+  const task = $derived(watched.value);
+  const noun = $derived(task?.kind === 'build' ? 'build' : 'job');
+  const title = $derived(task ? `${KIND_NAMES[task.kind]} ${taskName(task)}` : 'Task');
+  const role = $derived(session.whyNot('operator'));
+  const facts = $derived<Fact[]>(task ? [
+    { name: 'Service', value: service },
+    { name: 'Host', value: task.host },
+    { name: 'Created', value: created },
+    { name: 'Duration', value: duration(task, clock.now) },
+    { name: 'Command', value: task.command?.map((word) => (/^-[\w-]*$/.test(word) ? word : shellQuote(word))).join(' ') ?? null, code: true },
+    { name: 'Exit code', value: task.exit_code },
+    { name: 'Image', value: task.image, code: true },
+    { name: 'ID', value: task.id, code: true },
+  ].filter(({ value }) => value !== null) : []);
+</script>
+
+{#snippet service()}{#if task}<a href={serviceHref(task.project, task.service)}>{task.project}/{task.service}</a>{/if}{/snippet}
+{#snippet created()}{#if task}<Age time={task.created_at} /> by {oneLine(task.created_by, 60)}{/if}{/snippet}
+
+<svelte:head><title>{title} · Muster</title></svelte:head>
+
+<div class="page">
+  <header>
+    {#if task}<p class="small"><a href="/{noun}s">{noun === 'build' ? 'Builds' : 'Jobs'}</a></p>{/if}
+    <h1>{title}</h1>
+    {#if task}<p><StatusMark kind="task" word={task.cancelling ? 'cancelling' : task.state} /></p>{/if}
+  </header>
+  <Fault what="Could not load the task" error={watched.error} />
+  {#if task}
+    {#if task.error}<Notice tone={['cancelled', 'skipped'].includes(task.state) ? 'info' : 'bad'} title="The {noun} did not succeed"><bdi>{visible(task.error)}</bdi></Notice>{/if}
+    {#if !task.finished_at && !task.cancelling}<div class="actions"><ActButton look="danger" why={role} onclick={() => (cancelling = true)}>Cancel {noun}</ActButton></div>{/if}
+    <KeyValues {facts} />
+    <Section title="Log">{#if role}<p class="muted small">{role}</p>{:else}<TaskOutput {id} oncomplete={() => watched.soon()} />{/if}</Section>
+    <AsCommand command="muster {noun}s logs {shellQuote(id)} --follow" call={curl(window.location.origin, `${api.base}${taskPath(id)}/log`)} />
+  {/if}
+</div>
+
+{#if cancelling}
+  <ConfirmDialog title="Cancel this {noun}?" action="Cancel {noun}" danger command="muster {noun}s cancel {shellQuote(id)}" act={() => tasks.cancel(id).finally(() => watched.soon())} onclose={() => (cancelling = false)}>
+    <p>{noun === 'build' ? 'The build stops. Running services are not affected.' : 'Its container is stopped. A deployment that waits for this job fails.'}</p>
+  </ConfirmDialog>
+{/if}

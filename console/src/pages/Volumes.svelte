@@ -1,0 +1,85 @@
+<!-- Volumes with their backup schedules, backups, restores and backup targets. -->
+<script lang="ts">
+  import Age from '../components/Age.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import BackupDialog from '../components/BackupDialog.svelte';
+  import BackupTable from '../components/BackupTable.svelte';
+  import BackupTargets from '../components/BackupTargets.svelte';
+  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import Section from '../components/Section.svelte';
+  import StatusMark from '../components/StatusMark.svelte';
+  import Table from '../components/Table.svelte';
+  import { api } from '../lib/api';
+  import { hostHref } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { curl } from '../lib/shell';
+  import { count, number, oneLine } from '../lib/text';
+  import { retentionWords, volumes, type Restore, type Volume } from '../lib/volumes';
+  import { Watched } from '../lib/watched.svelte';
+
+  const COLUMNS = [
+    { id: 'name', head: 'Volume', least: 130 }, { id: 'host', head: 'Host', least: 130, fold: 2 }, { id: 'last', head: 'Last backup', least: 150, fold: 1 },
+    { id: 'schedule', head: 'Schedule', least: 200, fold: 3 }, { id: 'controls', head: 'Actions', least: 160 },
+  ];
+  const RESTORES = [{ id: 'name', head: 'Volumes', least: 130 }, { id: 'state', head: 'State', least: 160 }, { id: 'host', head: 'Host', least: 100, fold: 2 }, { id: 'created', head: 'Started', least: 150, fold: 1 }];
+  const watched = new Watched(() => Promise.all([volumes.list(), volumes.backups(), volumes.restores(), volumes.targets()]));
+  $effect(() => watched.follow('projects', 'hosts'));
+  const ondone = (): void => watched.soon();
+  let asking = $state.raw<{ verb: 'backup' | 'schedule' | 'delete'; volume: Volume } | null>(null);
+  const onclose = (): void => void (asking = null);
+  const nameOf = (volume: Volume): string => `${volume.project}/${volume.name}`;
+
+  function summary(all: Volume[]): string {
+    const unprotected = all.filter(({ state, last_success_at }) => state === 'in_use' && !last_success_at).length;
+    return all.length === 0 ? 'No volumes yet' : `${count(all.length, 'volume')}${unprotected ? `; ${number(unprotected)} in use without a backup` : ''}.`;
+  }
+</script>
+
+{#snippet action(verb: 'backup' | 'schedule' | 'delete', label: string, volume: Volume)}
+  <button type="button" class="button plain" class:danger={verb === 'delete'} aria-label="{label} {nameOf(volume)}" onclick={() => (asking = { verb, volume })}>{label}</button>
+{/snippet}
+
+{#snippet cell(id: string, volume: Volume)}
+  {#if id === 'name'}{nameOf(volume)}<span class="detail">{volume.state === 'in_use' ? `used by ${volume.services.join(', ')}` : volume.state}</span>
+  {:else if id === 'host'}<a href={hostHref({ name: volume.host })}>{volume.host}</a> {#if !volume.host_online}<StatusMark kind="host" word="offline" />{/if}
+  {:else if id === 'last'}
+    <Age time={volume.last_success_at} />
+    {#if volume.last_backup && volume.last_backup.state !== 'succeeded'}<StatusMark kind="task" word={volume.last_backup.state} text="latest: {volume.last_backup.state}" />{/if}
+  {:else if id === 'schedule'}
+    {#if volume.schedule}
+      <code>{volume.schedule.cron}</code> {volume.schedule.time_zone}
+      <span class="detail">next <Age time={volume.schedule.next_at} />; keeps {retentionWords(volume.schedule.retention)}</span>
+    {:else}<span class="muted">none</span>{/if}
+  {:else if volume.state === 'in_use' && !session.whyNot('operator')}{@render action('backup', 'Back up', volume)} {@render action('schedule', 'Schedule', volume)}
+  {:else if (volume.state === 'unused' || volume.state === 'replaced') && !session.whyNot('admin')}{@render action('delete', 'Delete', volume)}{/if}
+{/snippet}
+
+{#snippet restoreCell(id: string, restore: Restore)}
+  {#if id === 'name'}{restore.volumes.map((name) => `${restore.project}/${name}`).join(', ')}
+  {:else if id === 'state'}<StatusMark kind="task" word={restore.state} />{#if restore.error}<bdi class="detail">{oneLine(restore.error, 400)}</bdi>{/if}
+  {:else if id === 'host'}{restore.host}
+  {:else}<Age time={restore.created_at} /> <span class="muted">by {oneLine(restore.created_by, 60)}</span>{/if}
+{/snippet}
+
+<svelte:head><title>Volumes · Muster</title></svelte:head>
+
+<div class="page">
+  <PageTitle title="Volumes" summary={watched.value && summary(watched.value[0])} />
+  <Fault what="Could not load volumes" error={watched.error} />
+  {#if watched.value}
+    {@const [all, backups, restores, targets] = watched.value}
+    <Table caption="Volumes" columns={COLUMNS} rows={all} key={(volume) => volume.id} mark={nameOf} {cell} none="Named volumes of deployed Compose files appear here." />
+    {#if restores.length > 0}<Section title="Recent restores"><Table caption="Restores" columns={RESTORES} rows={restores.slice(0, 5)} key={(restore) => restore.id} cell={restoreCell} /></Section>{/if}
+    <Section title="Backups" aside="encrypted, and verified at the target"><BackupTable {backups} {ondone} /></Section>
+    <Section title="Backup targets"><BackupTargets {targets} {ondone} /></Section>
+    {#if asking?.verb === 'delete'}
+      {@const { volume } = asking}
+      <ConfirmDialog title="Delete the volume {nameOf(volume)}?" action="Delete volume" danger typed={volume.name} act={() => volumes.remove(volume).then(ondone)} {onclose}>
+        <p>The data of this {volume.state} volume on {volume.host} is deleted. Backups are kept.</p>
+      </ConfirmDialog>
+    {:else if asking}<BackupDialog volume={asking.volume} {targets} scheduled={asking.verb === 'schedule'} {ondone} {onclose} />{/if}
+  {/if}
+  <AsCommand command="muster volumes list" call={curl(window.location.origin, `${api.base}/volumes`)} more={[{ name: 'back up', text: 'muster volumes backup PROJECT/VOLUME' }, { name: 'backups', text: 'muster volumes backups' }]} />
+</div>
