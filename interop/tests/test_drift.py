@@ -35,7 +35,8 @@ class Supervised:
         # A supervisor can lose an offer that arrives before it has started its first Collector.
         self.uid = self.server.until(name, "to be healthy", lambda agent: agent["healthy"], 120)["instance_uid"]
         self.overlay.write_text(local)
-        self.server.api("POST", "/api/v1/assignments", {"config": name, "selector": f"service.name={name}"})
+        new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0}}
+        self.server.api("POST", "/api/v1/assignments", new)
 
     def until(self, state: str, paths: list[str]) -> str:
         """Waits for this state with drift at exactly these paths; returns the effective configuration."""

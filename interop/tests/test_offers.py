@@ -83,7 +83,8 @@ def test_offered_packages_are_installed_upgraded_rolled_back_and_removed(world: 
         equal([file.read_bytes() == contents[version] for file in files], [True] * 4, f"agents with {version}")
 
     for version in ("1.0", "2.0"):
-        check(f"4 of 4 agents applied version {version}" in fleet.roll(f"packages rollout tool {version} --all --batch 50"), version)
+        said = fleet.roll(f"packages rollout tool {version} --all --batch 50 --soak 0s")
+        check(f"4 of 4 agents applied version {version}" in said, version)
         installed(version)
     fleet.roll("packages rollout tool --all --batch 100", code=5)
     fleet.until("package/tool", failed=4)
@@ -105,7 +106,7 @@ def test_offered_packages_are_installed_upgraded_rolled_back_and_removed(world: 
 def test_offered_connection_settings_are_applied_or_reverted_and_a_token_is_rotated(world: World) -> None:
     fleet = Fleet(world)
     fleet.cli("connections set link --heartbeat 1s --header X-Region=eu")
-    fleet.roll("connections rollout link --all --batch 50")
+    fleet.roll("connections rollout link --all --batch 50 --soak 0s")
     fleet.until("connection/link", applied=4)
     fleet.cli(f"connections set link --heartbeat 1s --endpoint {fleet.server.url('ws')}-absent")
     fleet.roll("connections rollout link --all --batch 100", code=5)

@@ -87,6 +87,12 @@ impl Agent {
     /// Waits for the server's next message. If it offers a configuration, the agent says that it runs with it, and that
     /// is true.
     pub(super) async fn obey(&mut self, target: &Target) -> anyhow::Result<bool> {
+        let Some(hash) = self.offer().await? else { return Ok(false) };
+        self.applied(target, &hash, None).await.map(|()| true)
+    }
+
+    /// Waits for the server's next message; the hash of the configuration that it offers.
+    pub(super) async fn offer(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let payload = loop {
             if let Some(payload) = self.frame().await? {
                 break payload;
@@ -100,12 +106,21 @@ impl Agent {
         answer::check(message, &self.voice.uid)?;
         let hash = answer::offered(message)?.map(<[u8]>::to_vec);
         self.inbox.consume(payload.end);
-        let Some(hash) = hash else { return Ok(false) };
-        let message = self.voice.applied(&hash);
+        Ok(hash)
+    }
+
+    /// Reports a configuration as applied, and optionally its health.
+    pub(super) async fn applied(
+        &mut self,
+        target: &Target,
+        hash: &[u8],
+        healthy: Option<bool>,
+    ) -> anyhow::Result<()> {
+        let message = self.voice.applied(hash, healthy);
         let mut bytes = head(self.transport, target, message.len());
         bytes.extend_from_slice(&message);
         self.stream.send(&bytes).await?;
-        Ok(true)
+        Ok(())
     }
 
     /// The same agent, which takes remote configurations.

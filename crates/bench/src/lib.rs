@@ -19,6 +19,7 @@ mod message;
 mod packages;
 mod process;
 mod push;
+mod rollout;
 mod server;
 mod stream;
 mod table;
@@ -49,6 +50,8 @@ enum Command {
     Compare(compare::CompareArgs),
     /// Measure package download throughput and server memory, compared with nginx
     Packages(packages::PackagesArgs),
+    /// Roll out a revision that fails late, and measure how far it gets and how fast it is rolled back
+    Rollout(rollout::RolloutArgs),
     /// Start a server with simulated hosts and measure its resource usage per host
     Hosts(hosts::HostsArgs),
     /// Measure an idle host agent's resource usage with replicas on the local container engine
@@ -116,6 +119,7 @@ pub fn run(args: Args) -> anyhow::Result<()> {
         Command::Load(args) => load(args),
         Command::Compare(args) => compare::run(args),
         Command::Packages(args) => packages::run(&args),
+        Command::Rollout(args) => rollout::run(&args),
         Command::Hosts(args) => hosts::run(&args),
         Command::Reconcile(args) => engine::reconcile(&args),
         Command::Start(args) => engine::start(&args),

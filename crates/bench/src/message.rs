@@ -61,13 +61,14 @@ impl Voice {
     }
 
     /// What an agent says that runs with the configuration of this hash.
-    pub(super) fn applied(&mut self, hash: &[u8]) -> Vec<u8> {
+    pub(super) fn applied(&mut self, hash: &[u8], healthy: Option<bool>) -> Vec<u8> {
         let status = RemoteConfigStatus {
             last_remote_config_hash: hash.to_vec().into(),
             status: RemoteConfigStatuses::Applied.into(),
             ..Default::default()
         };
-        let message = AgentToServer { remote_config_status: Some(status), ..self.envelope() };
+        let health = healthy.map(|healthy| ComponentHealth { healthy, ..health() });
+        let message = AgentToServer { remote_config_status: Some(status), health, ..self.envelope() };
         self.sequence = if self.sequence == LAST_SEQUENCE { FIRST_SEQUENCE } else { self.sequence + 1 };
         message.encode_to_vec()
     }

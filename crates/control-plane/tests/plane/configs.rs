@@ -23,9 +23,10 @@ pub(crate) async fn revise(operator: &Operator, body: &str) {
     operator.done("POST", "/configs/web/revisions", json!({ "files": file(body), "message": "more" })).await;
 }
 
-/// Assigns the last revision to everybody at once.
+/// Assigns the last revision to everybody at once. Later rollouts in batches do not soak either.
 pub(crate) async fn assign(operator: &Operator, more: Value) -> String {
-    let mut body = json!({ "config": "web", "selector": "", "batch_percent": 100 });
+    let mut body =
+        json!({ "config": "web", "selector": "", "batch_percent": 100, "strategy": { "soak_seconds": 0 } });
     for (key, value) in more.as_object().unwrap() {
         body[key] = value.clone();
     }

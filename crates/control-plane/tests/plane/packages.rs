@@ -252,3 +252,28 @@ async fn a_restored_server_serves_its_packages_and_repeats_an_interrupted_offer(
     std::fs::write(blob.path(), "damaged").unwrap();
     assert!(backup(&data, &dir.path().join("second"), "1").is_err());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_package_that_harms_its_agent_is_rolled_back_to_the_installed_version() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path()).await;
+    let Server { world, operator, .. } = &server;
+    for version in ["1", "2"] {
+        assert_eq!(server.upload("a", version, version.as_bytes()).await, 200);
+    }
+    let former = assign(operator, "package/a", 1, 100).await;
+    let mut agent = Poller::new(world, 1, "amd64", &BITS);
+    let install = async |agent: &mut Poller| {
+        let offer = found("an offer", async || agent.poll().await.packages_available).await;
+        report(agent, &offer, Status::Installed).await;
+        offer.packages["a"].version.clone()
+    };
+    assert_eq!(install(&mut agent).await, "1");
+    operator.done("DELETE", &former, Value::Null).await;
+    let new = json!({ "config": "package/a", "selector": "", "strategy": { "on_failure": "rollback" } });
+    operator.done("POST", "/assignments", new).await;
+    assert_eq!(install(&mut agent).await, "2");
+    crate::rollout_gates::set_health(&mut agent, false).await;
+    assert_eq!(install(&mut agent).await, "1");
+    until_state(operator, "/assignments/2", "rolled back").await;
+}

@@ -121,7 +121,8 @@ async fn a_new_assignment_counts_its_agents_at_once_including_offline_ones() {
     agents.pop();
     operator.when("one to leave", "/overview", |seen| seen["agents"]["connected"] == 1).await;
     config(&operator, GOOD).await;
-    let made = operator.done("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
+    let new = json!({ "config": "web", "selector": "", "strategy": { "soak_seconds": 0 } });
+    let made = operator.done("POST", "/assignments", new).await;
     let list = operator.when("the end", "/assignments", |all| all["items"][0]["state"] == "done").await;
     for progress in [&made["progress"], &list["items"][0]["progress"]] {
         assert_eq!(["matched", "eligible", "offline"].map(|key| progress[key].clone()), [2, 2, 1]);

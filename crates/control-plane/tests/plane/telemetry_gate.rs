@@ -1,1 +1,129 @@
-//! telemetry_gate.
+//! The server as the destination of own metrics: the offer, who may send what, and the pipeline graph. The gate itself
+//! is tested on a virtual clock in `model`, and with real Collectors in interop/tests/test_rollouts.py.
+
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
+use opentelemetry_proto::tonic::metrics::v1 as otlp;
+use serde_json::{Value, json};
+use testkit::found;
+use testkit::raw::Connection;
+
+use crate::configs::{config, revise};
+use crate::fleet::first;
+use crate::offers::{Poller, assign, until_state};
+use crate::rollout_gates::set_health;
+use crate::world::{World, uid};
+
+const COLLECTOR: &str = "
+receivers: {otlp: {}}
+exporters: {otlp/a: {endpoint: a}}
+service: {pipelines: {logs: {receivers: [otlp], exporters: [otlp/a]}}}
+";
+
+/// An export in which `otlp/a` has sent 500 log records in its first 10 seconds.
+fn export() -> Vec<u8> {
+    let id = AnyValue { value: Some(any_value::Value::StringValue("otlp/a".into())) };
+    let point = otlp::NumberDataPoint {
+        attributes: vec![KeyValue { key: "exporter".into(), value: Some(id), ..Default::default() }],
+        start_time_unix_nano: 1_000_000_000,
+        time_unix_nano: 11_000_000_000,
+        value: Some(otlp::number_data_point::Value::AsInt(500)),
+        ..Default::default()
+    };
+    let sum = otlp::Sum { data_points: vec![point], aggregation_temporality: 2, is_monotonic: true };
+    let name = "otelcol_exporter_sent_log_records".into();
+    let metrics = vec![otlp::Metric { name, data: Some(otlp::metric::Data::Sum(sum)), ..Default::default() }];
+    let scope_metrics = vec![otlp::ScopeMetrics { metrics, ..Default::default() }];
+    let resource_metrics = vec![otlp::ResourceMetrics { scope_metrics, ..Default::default() }];
+    otlp::MetricsData { resource_metrics }.encode_to_vec()
+}
+
+async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnectionSettings {
+    let offer = found("an offer", async || agent.poll().await.connection_settings).await;
+    let (last_connection_settings_hash, status) =
+        (offer.hash, wire::ConnectionSettingsStatuses::Applied.into());
+    let status =
+        wire::ConnectionSettingsStatus { last_connection_settings_hash, status, ..Default::default() };
+    agent.state.connection_settings_status = Some(status);
+    agent.poll().await;
+    offer.own_metrics.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn own_metrics_need_the_agents_own_credential_and_feed_its_graph() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    for invalid in [
+        json!({ "own_logs": { "this_server": true } }),
+        json!({ "own_metrics": { "this_server": true, "endpoint": "http://127.0.0.1/v1/metrics" } }),
+    ] {
+        assert_eq!(operator.call("PUT", "/connections/metrics", invalid).await.0, 422);
+    }
+    operator.done("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
+    let assignment = assign(&operator, "connection/metrics", 1, 100).await;
+    let mut agent = Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics]);
+    agent.state.effective_config = Some(crate::world::config("", COLLECTOR));
+    let offer = own_metrics(&mut agent).await;
+    assert_eq!(offer.destination_endpoint, format!("http://{}/v1/opamp/metrics", world.opamp));
+    let credential = offer.headers.unwrap().headers.remove(0).value;
+    Poller::new(&world, 2, "amd64", &[Bit::ReportsOwnMetrics]).poll().await;
+
+    let post = async |credential: &str, kind: &str, body: &[u8]| {
+        let headers = [("authorization", credential), ("content-type", kind)];
+        Connection::to(world.opamp).await.request("POST /v1/opamp/metrics", &headers, body).await.status
+    };
+    let (protobuf, export) = ("application/x-protobuf", export());
+    assert_eq!(post(&world.bearer(), protobuf, &export).await, 401);
+    assert_eq!(
+        post(&credential.replace(&uid(1).to_string(), &uid(2).to_string()), protobuf, &export).await,
+        401
+    );
+    assert_eq!(post(&credential, "application/json", b"{}").await, 415);
+    assert_eq!(post(&credential, protobuf, &export[..export.len() - 1]).await, 400);
+    assert_eq!(post(&credential, protobuf, b"").await, 200);
+    assert_eq!(post(&credential, protobuf, &export).await, 200);
+    let graph = operator.done("GET", &format!("/agents/{}/pipelines", uid(1)), Value::Null).await;
+    let logs = &graph["pipelines"][0];
+    assert_eq!(logs["exporters"][0]["throughput"]["sent"], 50.0, "{graph}");
+    assert!(logs["receivers"][0]["throughput"].is_null() && graph["metrics_at"].is_string(), "{graph}");
+
+    operator.done("DELETE", &assignment, Value::Null).await;
+    assert_eq!(post(&credential, protobuf, &export).await, 401);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connection_settings_are_rolled_back_like_configurations() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    let mut agent =
+        Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics, Bit::ReportsConnectionSettingsStatus]);
+    agent.poll().await;
+    operator.done("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
+    let new =
+        json!({ "config": "connection/metrics", "selector": "", "strategy": { "on_failure": "rollback" } });
+    operator.done("POST", "/assignments", new).await;
+    assert_ne!(own_metrics(&mut agent).await.destination_endpoint, "");
+    set_health(&mut agent, false).await;
+    assert_eq!(own_metrics(&mut agent).await.destination_endpoint, "");
+    until_state(&operator, "/assignments/1", "rolled back").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revisions_graph_marks_what_it_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    config(&operator, COLLECTOR).await;
+    revise(&operator, &COLLECTOR.replace("endpoint: a", "endpoint: b")).await;
+    for (query, change) in [("", json!("changed")), ("?from=0", Value::Null), ("?revision=1", Value::Null)] {
+        let graph = operator.done("GET", &format!("/configs/web/pipelines{query}"), Value::Null).await;
+        let logs = &graph["pipelines"][0];
+        assert_eq!(
+            [&logs["exporters"][0]["change"], &logs["receivers"][0]["change"]],
+            [&change, &Value::Null]
+        );
+    }
+    assert_eq!(operator.call("GET", "/configs/web/pipelines?from=9", Value::Null).await.0, 404);
+}

@@ -162,7 +162,12 @@ impl Configs {
         let revoke =
             plan.grants(id).filter(|(_, grant)| grant.reverted && is_spent(grant)).map(|(uid, _)| uid);
         let (grant, revoke) = (grant.collect(), revoke.collect());
-        let change = AssignmentChange { settle: at_once, grant, revoke, ..AssignmentChange::of(to) };
+        let change = AssignmentChange {
+            settle: at_once || plan.withdrawn.contains(&id),
+            grant,
+            revoke,
+            ..AssignmentChange::of(to)
+        };
         self.change_and_retry(server, &plan, change, &retried, by).await
     }
 
@@ -297,7 +302,10 @@ impl Configs {
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
             let to = Assignment { state, pause: None, updated_at, ..from.clone() };
-            self.change(server, &plan, AssignmentChange::of(to), by).await?;
+            // A withdrawn assignment has given nothing that it could take back.
+            let change =
+                AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(to) };
+            self.change(server, &plan, change, by).await?;
             return Ok(());
         }
         self.store.delete_assignment(id, by.with(Some(told(&plan, from)), None)).await?;
@@ -424,6 +432,7 @@ impl Configs {
         reach: Reach,
     ) -> Result<(), StoreError> {
         next.learn(&self.store).await?;
+        let reach = if next.withdrawn == self.plan().withdrawn { reach } else { Reach::Everybody };
         self.set_plan(next);
         self.hub.assignments_changed([id]);
         match reach {

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use agent_config::{ConfigFile, ConfigFiles, InvalidFiles};
 use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use model::assignment::{Desired, desired, desired::order};
-use model::{Assignment, AssignmentId, Attributes, Grant, Labels, RevisionId, Selector, Slot, TokenHash};
+use model::{
+    Assignment, AssignmentId, AssignmentState, Attributes, Grant, Labels, RevisionId, Selector, Slot,
+    TokenHash,
+};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
@@ -66,6 +69,8 @@ pub(crate) struct Plan {
     assignments: Arc<[Assignment]>,
     /// Where each assignment stands among them.
     places: Arc<HashMap<AssignmentId, usize>>,
+    /// Assignments whose first rollout was rolled back. They come last, so the others get their agents back.
+    pub(super) withdrawn: Vec<AssignmentId>,
     grants: HashMap<AssignmentId, Arc<Grants>>,
     overrides: Arc<HashMap<InstanceUid, Override>>,
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
@@ -86,6 +91,7 @@ impl Plan {
         let mut plan = Self {
             assignments: Arc::new([]),
             places: Arc::default(),
+            withdrawn: Vec::new(),
             grants: HashMap::new(),
             overrides: Arc::default(),
             labels: Arc::default(),
@@ -129,6 +135,7 @@ impl Plan {
 
     fn set_assignments(&mut self, mut assignments: Vec<Assignment>) {
         order(&mut assignments);
+        assignments.sort_by_key(|one| self.withdrawn.contains(&one.id));
         let slots: HashSet<_> = assignments.iter().map(|one| one.slot).collect();
         self.offer_slots = slots.into_iter().filter(|slot| *slot != Slot::Config).collect();
         self.places = Arc::new(assignments.iter().enumerate().map(|(place, one)| (one.id, place)).collect());
@@ -182,7 +189,23 @@ impl Plan {
             self.revisions
                 .insert(id, Arc::new(Known { config, number: row.number, payload, files: readable }));
         }
+        let withdrawn: Vec<_> =
+            self.assignments.iter().filter(|one| self.is_withdrawn(one)).map(|one| one.id).collect();
+        if withdrawn != self.withdrawn {
+            self.withdrawn = withdrawn;
+            self.set_assignments(self.assignments.to_vec());
+        }
         Ok(())
+    }
+
+    /// Whether a rollback has left no agent with any revision of the assignment's resource.
+    fn is_withdrawn(&self, one: &Assignment) -> bool {
+        let name = |id: Option<RevisionId>| Some(&self.revision(id?)?.config);
+        one.state == AssignmentState::RolledBack
+            && one.settled.is_none()
+            && self
+                .grants(one.id)
+                .all(|(_, grant)| grant.reverted && name(grant.previous.revision()) != name(one.target))
     }
 
     /// Whether nobody wants anything.

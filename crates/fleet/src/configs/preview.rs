@@ -73,6 +73,7 @@ pub(super) fn preview_query(
     let is_stronger = |one: &&Assignment| {
         one.slot == slot
             && one.id != age
+            && !plan.withdrawn.contains(&one.id)
             && (one.priority > priority || (one.priority == priority && one.id < age))
     };
     let stronger =

@@ -44,6 +44,11 @@ const WRITE_CHUNK: usize = 4000;
 /// What is to be written about agents, and since when.
 type Places = HashMap<(InstanceUid, Slot), (Place, Instant)>;
 
+/// Whether an agent counts as having applied a revision only because it reports no status.
+fn is_assumed(standing: Standing, place: &Place) -> bool {
+    standing == Standing::Applied && place.state == ConfigState::Offered
+}
+
 /// The task.
 #[derive(Debug)]
 pub(crate) struct Rollouts {
@@ -165,6 +170,7 @@ impl Rollouts {
             } else if let Some(standing) = news.standing.filter(|_| is_its(&news.place)) {
                 // How it stood with another revision says nothing about this one.
                 rollout.hear(uid, standing, news.healthy);
+                rollout.assume(uid, is_assumed(standing, &news.place));
             }
         }
         match places.entry((uid, slot)) {
@@ -325,9 +331,11 @@ impl Rollouts {
         let mut next = plan.clone();
         next.apply(&change, now);
         next.learn(&self.store).await?;
+        let is_reordered = next.withdrawn != plan.withdrawn;
         self.configs.set_plan(next);
         self.hub.assignments_changed([id]);
         match change.settle || change.revert {
+            _ if is_reordered => Configs::decide_all(&self.server).await,
             true => Configs::refresh_all(&self.server, id).await,
             false => {
                 let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));

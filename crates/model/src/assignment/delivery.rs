@@ -57,8 +57,8 @@ impl Sample {
 /// How an agent delivered before its update. Stored with its grant, as JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
-    /// Items sent per 1,000 accepted.
-    sent_permille: u32,
+    /// Items sent per million accepted.
+    sent_per_million: u32,
     /// The share of lost items.
     lost_permille: u16,
     /// Its reporting interval.
@@ -159,7 +159,7 @@ pub struct Update {
 
 impl Baseline {
     const FLAWLESS: Self = Self {
-        sent_permille: 1,
+        sent_per_million: 1,
         lost_permille: 0,
         interval_seconds: 0,
         idle: false,
@@ -183,9 +183,9 @@ impl Baseline {
             ..Sample::default()
         };
         Some(Self {
-            sent_permille: match total.accepted {
+            sent_per_million: match total.accepted {
                 0 => 1,
-                accepted => (1000.0 * total.sent as f64 / accepted as f64).ceil() as u32,
+                accepted => (1e6 * total.sent as f64 / accepted as f64).ceil() as u32,
             },
             lost_permille: (1000.0 * total.loss()) as u16,
             interval_seconds: interval.as_secs() as u16,
@@ -197,7 +197,7 @@ impl Baseline {
 
     /// What is worse in a sample than in the baseline.
     fn symptom(&self, sample: &Sample) -> Option<Symptom> {
-        let expected = sample.accepted as f64 * f64::from(self.sent_permille) / 1000.0;
+        let expected = sample.accepted as f64 * f64::from(self.sent_per_million) / 1e6;
         if sample.stalled && !self.stalled {
             Some(Symptom::Stalled)
         } else if sample.loss() > f64::from(self.lost_permille) / 1000.0 + LOSS_MARGIN {

@@ -151,7 +151,10 @@ fn ended(one: &AssignmentStatus) -> Option<Result<(), Failure>> {
             let why = one.pause.as_ref().map_or_else(String::new, pause_text);
             let failure = Failure::new(Kind::Partly, format!("the rollout was rolled back: {why}"));
             let stage = stages::stage(one).unwrap_or_default();
-            Some(Err(failure.hint(format!("{stage}. Fix the revision, then roll it out again."))))
+            Some(Err(failure.hint(format!(
+                "Roll out a fixed revision, or use muster assignments retry {} ({stage}).",
+                one.id
+            ))))
         }
         "aborted" => Some(Err(Failure::new(Kind::Partly, "the rollout was aborted"))),
         _ => None,

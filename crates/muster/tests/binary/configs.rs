@@ -72,7 +72,9 @@ fn a_configuration_is_written_assigned_rolled_out_and_taken_back() {
     assert!(bad(&place, &create, 2).contains("confirmation without a terminal"));
     assert!(good(&place, &[&create[..], &["--dry-run"]].concat()).contains("Nothing was changed"));
     assert_eq!(json(&place, &["assignments", "list"])["total"], 0);
-    let id = good(&place, &[&create[..], &["--yes", "--wait", "-o", "name"]].concat()).trim().to_owned();
+    let id = good(&place, &[&create[..], &["--soak=0s", "--yes", "--wait", "-o", "name"]].concat())
+        .trim()
+        .to_owned();
     let one = json(&place, &["assignments", "show", &id]);
     assert_eq!((&one["state"], &one["settled_revision"]), (&"done".into(), &1.into()));
     assert_eq!(good(&place, &["assignments", "agents", &id, "-o", "name"]).trim(), uid);

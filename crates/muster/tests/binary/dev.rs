@@ -69,7 +69,8 @@ fn the_demo_agent_runs_what_it_was_given_again_after_a_restart() {
     demo_agent(&place);
     write(&place, "otel.yaml", FIRST);
     good(&place, &["configs", "apply", "-f", "otel.yaml"]);
-    let create = ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--yes", "--wait"];
+    let create =
+        ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--soak=0s", "--yes", "--wait"];
     assert_eq!(json(&place, &create)["progress"]["applied"], 1);
     server.stop();
 

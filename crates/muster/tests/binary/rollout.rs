@@ -66,7 +66,8 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
 
     // Good, in batches of a hundred, with the server killed under way.
     operator.done("POST", "/configs", json!({ "name": "web", "files": files("good: 1\n") })).await;
-    let made = operator.done("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
+    let new = json!({ "config": "web", "selector": "", "strategy": { "soak_seconds": 0 } });
+    let made = operator.done("POST", "/assignments", new).await;
     let path = format!("/assignments/{}", made["id"].as_str().unwrap());
     operator.when("some batches", &path, |seen| seen["progress"]["released"].as_u64() >= Some(200)).await;
     world.kill();
@@ -105,4 +106,23 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
     operator.when("all in sync", "/overview", |seen| seen["config"]["in_sync"] == AGENTS).await;
     assert_eq!(offered(&agents, "broken: 2\n"), (1, 200));
     assert_eq!(offered(&agents, "good: 1\n"), (2, 1200), "those that had the bad one, once more");
+
+    // With automatic rollback, and the server killed as soon as that has begun.
+    operator.done("POST", "/configs/web/revisions", json!({ "files": files("poison: 3\n") })).await;
+    let to = json!({ "revision": 3, "strategy": { "soak_seconds": 60, "on_failure": "rollback" } });
+    operator.done("POST", &format!("{path}/revision"), to).await;
+    operator.when("the rollback", &path, |seen| seen["state"] != "rolling").await;
+    world.kill();
+    everybody(&operator).await;
+    let end = operator.when("its end", &path, |seen| seen["state"] == "rolled back").await;
+    assert_eq!(end["stage"]["reverted"], 100);
+    assert!(offered(&agents, "poison: 3\n").1 <= 100);
+    assert!(agents.iter().all(|agent| agent.offers().last().unwrap() == "good: 1\n"));
+}
+
+#[test]
+fn a_late_failure_among_a_thousand_agents_harms_only_the_first_stage_and_all_return() {
+    let output = Place::new().command(&["bench", "rollout", "--agents", "1000", "--json"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap()["harmed"], 100);
 }

@@ -52,7 +52,7 @@ fn a_configuration_secret_is_managed_from_the_command_line_and_never_printed() {
         assert_eq!(json(&place, &set)["version"], 1, "the final newline is not part of the value");
     }
     good(&place, &apply);
-    good(&place, &["assignments", "create", "otel", "--all", "--yes", "--wait"]);
+    good(&place, &["assignments", "create", "otel", "--all", "--soak=0s", "--yes", "--wait"]);
     for command in [&set[..], &["configs", "secrets", "list"], &["agents", "show", &uid], &["audit"]] {
         let (code, out, err) = run(&place, &[command, &["--debug"]].concat());
         let all = out + &err + &server.log();

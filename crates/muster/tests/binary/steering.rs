@@ -10,7 +10,8 @@ fn what_waiting_commands_print_is_the_state_after_the_wait() {
     let (server, uid) = with_agent(&place);
     write(&place, "otel.yaml", FIRST);
     good(&place, &["configs", "apply", "-f", "otel.yaml"]);
-    let create = ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--yes", "--wait"];
+    let create =
+        ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--soak=0s", "--yes", "--wait"];
     let made = json(&place, &create);
     assert_eq!((&made["state"], &made["progress"]["applied"]), (&"done".into(), &1.into()), "{made}");
     let id = made["id"].as_str().unwrap();
@@ -53,7 +54,7 @@ fn an_empty_selector_is_no_way_to_say_everybody() {
     let (server, _) = with_agent(&place);
     write(&place, "otel.yaml", FIRST);
     good(&place, &["configs", "apply", "-f", "otel.yaml"]);
-    let id = good(&place, &["assignments", "create", "otel", "--all", "--yes", "-o", "name"]);
+    let id = good(&place, &["assignments", "create", "otel", "--all", "--soak=0s", "--yes", "-o", "name"]);
     let id = id.trim();
     for command in [
         &["assignments", "create", "otel", "-l", "", "--yes"][..],

@@ -9,7 +9,7 @@ use store::StoreError;
 
 use super::super::Plan;
 use super::super::live::{at_once, live};
-use super::Rollouts;
+use super::{Rollouts, is_assumed};
 
 impl Rollouts {
     /// Makes the machines of rollouts that began, and lets go of those that ended.
@@ -70,9 +70,11 @@ impl Rollouts {
                 rollout.hear(uid, Standing::Applied, None);
             }
             if let Some(agent) = self.server.agents().get(uid)
-                && let Some((standing, healthy)) = self.configs.standing(&agent, assignment.slot)
+                && let Some(tracked) = self.configs.tracked(&agent, assignment.slot)
+                && let Some(standing) = tracked.standing
             {
-                rollout.hear(uid, standing, healthy);
+                rollout.hear(uid, standing, agent.data().health());
+                rollout.assume(uid, is_assumed(standing, &tracked.place));
             }
         }
         rollout.configure(assignment);

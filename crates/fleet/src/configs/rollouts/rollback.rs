@@ -23,10 +23,7 @@ impl Rollouts {
             }
             let agent = self.server.agents().get(uid).filter(|agent| !agent.data().is_silent());
             let tracked = agent.and_then(|agent| self.configs.tracked(&agent, assignment.slot));
-            match tracked
-                .filter(|one| one.desired.assignment() == Some(assignment.id))
-                .and_then(|one| one.standing)
-            {
+            match tracked.and_then(|one| one.standing) {
                 Some(Standing::Applied) => back += 1,
                 Some(Standing::Applying | Standing::Waiting) => awaited += 1,
                 Some(Standing::Failed | Standing::Unanswered) => {}

@@ -311,7 +311,8 @@ fn done(changed: Changed<ConfigRow>, name: &str) -> Result<ConfigRow, ApiError> 
         }
         Changed::Unknown => Err(unknown(name)),
         Changed::InUse(uses) => Err(ApiError::conflict(format!(
-            "the configuration is used by {uses} assignments or overrides; remove them first"
+            "the configuration is used by {uses} assignments, overrides or agents that a rollout can return to it; \
+             remove the assignments and overrides first"
         ))),
     }
 }

@@ -247,6 +247,17 @@ fn approval_is_asked_after_the_soak_and_the_gates_keep_watching() {
 }
 
 #[test]
+fn an_agent_that_reports_no_status_may_be_unhealthy_while_it_restarts() {
+    for (harm, finishes) in [(Harm::Flaps, true), (Harm::Unhealthy, false)] {
+        let mut world = World::new(vec![harmed(harm, 1)], 100, Strategy::default());
+        world.tick();
+        world.rollout.assume(uid(0), true);
+        assert_eq!(world.run(3600) == Some(Step::Finish), finishes);
+        assert_eq!(world.second, if finishes { 3 } else { 17 });
+    }
+}
+
+#[test]
 fn the_telemetry_gate_can_be_switched_off() {
     let off = Strategy { telemetry_gate: Some(false), ..Strategy::default() };
     assert_eq!(World::new(vec![harmed(Harm::StopsDelivering, 0); 2], 50, off).run(3600), Some(Step::Finish));

@@ -74,6 +74,13 @@ impl Rollout {
         }
     }
 
+    /// Whether an agent's standing is only assumed, because it reports no status.
+    pub fn assume(&mut self, uid: InstanceUid, assumed: bool) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.assumed = assumed;
+        }
+    }
+
     /// Whether a released agent is there, and the gap that it keeps between its messages, if it polls. An agent that
     /// comes back has all its time again; one that polls seldom has three of its gaps.
     pub fn look(&mut self, uid: InstanceUid, is_there: bool, gap: Option<Duration>, now: UnixMillis) {
@@ -151,6 +158,7 @@ impl Rollout {
             if one.standing == Standing::Applied && one.applied_at.is_none() {
                 (one.applied_at, one.stable_since) = (Some(now), Some(now));
             }
+            one.unhealthy_since = one.unhealthy_since.or(Some(now)).filter(|_| one.healthy == Some(false));
             new.extend(one.fault(gates, now).filter(|_| one.failure.is_none()).map(|kind| (*uid, kind)));
         }
         new
@@ -256,7 +264,9 @@ impl Rollout {
         let gates = self.gates();
         let open = || self.released.values().filter(|one| !one.forgiven && one.fault(gates, now).is_none());
         let awaited = open().filter(|one| !one.is_settled() && !one.has_left(gates, now));
-        if let Some(due) = awaited.map(Released::due).min() {
+        if let Some(due) =
+            awaited.map(Released::due).chain(open().filter_map(|one| one.recovers_by(now))).min()
+        {
             return Some(Phase::Applying(due));
         }
         match self.approval {

@@ -10,6 +10,8 @@ use crate::time::UnixMillis;
 
 /// How long an agent may be disconnected after it applied the revision.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
+/// How long an agent that reports no status may be unhealthy: it may be restarting to apply the revision.
+const RESTART_GRACE: Duration = Duration::from_secs(15);
 /// Restarts that are further apart than this do not add up to a loop.
 const RESTARTS_FORGOTTEN: Duration = Duration::from_secs(600);
 
@@ -38,6 +40,9 @@ pub(super) struct Released {
     pub(super) standing: Standing,
     pub(super) was_healthy: bool,
     pub(super) healthy: Option<bool>,
+    /// Whether it reports no status, and is only assumed to have applied the revision.
+    pub(super) assumed: bool,
+    pub(super) unhealthy_since: Option<UnixMillis>,
     pub(super) forgiven: bool,
     /// The gate that it failed. It stays failed, so an agent that flaps counts once and for good.
     pub(super) failure: Option<FaultKind>,
@@ -71,6 +76,8 @@ impl Released {
             standing: Standing::Waiting,
             was_healthy: grant.was_healthy,
             healthy: None,
+            assumed: false,
+            unhealthy_since: None,
             forgiven: grant.forgiven,
             failure: grant.failure,
             batch: grant.batch,
@@ -101,7 +108,7 @@ impl Released {
         match self.standing {
             Standing::Failed => Some(FaultKind::Failed),
             Standing::Applied if self.was_healthy && self.healthy == Some(false) => {
-                Some(FaultKind::HealthLost)
+                self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
             }
             Standing::Applied if is_lost => Some(FaultKind::Disconnected),
             _ if watched && self.restarts >= RESTART_LOOP => Some(FaultKind::RestartLoop),
@@ -113,6 +120,12 @@ impl Released {
             Standing::Unanswered => Some(FaultKind::NoAnswer),
             Standing::Applying | Standing::Waiting => (now >= self.due()).then_some(FaultKind::NoAnswer),
         }
+    }
+
+    /// Until when it may be unhealthy, if it is and has time to recover.
+    pub(super) fn recovers_by(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let may_be_restarting = self.assumed && self.was_healthy && self.healthy == Some(false);
+        may_be_restarting.then(|| self.unhealthy_since.unwrap_or(now).after(RESTART_GRACE))
     }
 
     /// Whether the telemetry gate applies to it.

@@ -46,9 +46,10 @@ pub(in crate::command) fn plan(sizes: &[u64], how: &RolloutStrategy) -> String {
 pub(in crate::command) fn stage(one: &AssignmentStatus) -> Option<String> {
     let stage = &one.stage;
     if one.state.ends_with(" back") {
-        let returned = counted(stage.reverted, "agent returns to its", "agents return to their");
-        let stuck = super::note(stage.not_reverted, "cannot: the server does not have what they ran before");
-        return Some(format!("stage {} failed, {returned} previous revision{stuck}", stage.number));
+        let returned = counted(stage.reverted, "agent", "agents");
+        let stuck =
+            super::note(stage.not_reverted, "not reverted: the server does not have what they ran before");
+        return Some(format!("stage {} failed, {returned} reverted{stuck}", stage.number));
     }
     let phase = stage.phase.as_deref().filter(|_| stage.number > 0)?;
     let detail = match (phase, &stage.soak_ends_at) {
