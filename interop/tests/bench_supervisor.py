@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 
-from supervised import Supervised, fixed_port
+from supervised import PORTABLE, Supervised, fixed_port
 from world import BIN, World, wait_for
 
 BODY = b'{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"x"}}]}]}]}'
@@ -35,7 +35,7 @@ def send(port: int, accepted: list[float], stop: threading.Event) -> None:
 
 class Candidate:
     def __init__(self, world: World, upstream: bool) -> None:
-        self.agent = Supervised(world, {"agent": {"bootstrap_timeout": "30s"}}, start=not upstream)
+        self.agent = Supervised(world, PORTABLE, start=not upstream)
         if upstream:
             self.agent.child = world.start("upstream", [BIN / "opampsupervisor", "--config", self.agent.file], stop=signal.SIGINT)
         self.agent.latest("health", lambda it: it.get("healthy"))
@@ -66,12 +66,12 @@ class Candidate:
             sender.join()
         return max(later - earlier for earlier, later in zip(accepted, accepted[1:], strict=False)) * 1000
 
-    def resident_mib(self) -> float:
+    def memory_mib(self, field: str) -> float:
         total = 0
         for pid in (self.agent.child.pid, *self.agent.processes()):
             status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
             if status["Name"].strip() != "collector":
-                total += int(status["VmRSS"].split()[0])
+                total += int(status[field].split()[0])
         return total / 1024
 
 
@@ -81,7 +81,8 @@ def main() -> None:
         both = Candidate(first, upstream=False), Candidate(second, upstream=True)
         gaps = list(zip(*([candidate.gap_ms() for candidate in both] for _ in range(rounds)), strict=True))
         rows = {
-            "resident memory, MiB": [candidate.resident_mib() for candidate in both],
+            "resident memory, MiB": [candidate.memory_mib("VmRSS") for candidate in both],
+            "  of which anonymous, MiB": [candidate.memory_mib("RssAnon") for candidate in both],
             f"gap on apply, p50 of {rounds}, ms": [statistics.median(samples) for samples in gaps],
             "gap on apply, maximum, ms": [max(samples) for samples in gaps],
         }

@@ -17,6 +17,8 @@ from world import BIN, Child, Failed, World, check, descendants, equal, identity
 
 # Keeps the Collector's own metrics off the fixed port 8888.
 NO_METRICS = "yaml:{service: {telemetry: {metrics: {level: none}}}}"
+# For both supervisors. Given a local file, the upstream one starts the Collector even without a pipeline.
+PORTABLE = {"agent": {"bootstrap_timeout": "30s", "config_files": [], "args": ["--set=service.telemetry.metrics.level=none"]}}
 FIXED_PORTS = itertools.count(20000 + os.getpid() % 100 * 100)
 
 
@@ -38,7 +40,7 @@ def script(path: pathlib.Path, body: str) -> str:
 
 
 def merged(base: Json, changes: Json) -> Json:
-    both = {key: merged(base[key], value) for key, value in changes.items() if isinstance(base.get(key), dict)}
+    both = {key: merged(base[key], value) for key, value in changes.items() if isinstance(base.get(key), dict) and isinstance(value, dict)}
     return base | changes | both
 
 

@@ -2,6 +2,8 @@
 
 import hashlib
 import json
+import os
+import pathlib
 import signal
 import socket
 import urllib.error
@@ -11,7 +13,7 @@ import uuid
 import peers
 from client_harness import Ca, b64, bearer, file_server, run
 from muster import Muster
-from supervised import NO_METRICS, Pipeline, Supervised, fixed_port, script, start_supervisor
+from supervised import NO_METRICS, PORTABLE, Pipeline, Supervised, fixed_port, script, start_supervisor
 from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
@@ -21,11 +23,10 @@ COLLECTOR = BIN / "collector"
 def faulty_collector(world):
     """The Collector, killed or frozen half a second after it starts with a revision named crash or hang."""
     return script(world.folder / "otelcol", f"""
-if [ "$1" = --config ] && grep -q 'revision: crash' "$2"; then
-  echo 'panic: out of memory' >&2; (sleep 0.5; kill -KILL $$) &
-elif [ "$1" = --config ] && grep -q 'revision: hang' "$2"; then
-  (sleep 0.5; kill -STOP $$) &
-fi
+[ "$1" = --config ] && case $(cat "$2") in
+  *'revision: crash'*) echo 'panic: out of memory' >&2; seq 50; (sleep 0.5; kill -KILL $$) & ;;
+  *'revision: hang'*) (sleep 0.5; kill -STOP $$) & ;;
+esac
 exec {COLLECTOR} "$@"
 """)
 
@@ -35,7 +36,7 @@ def test_v2_v5_v6_v16_v18_v21_v24_supervisor_forwards_applies_restarts_and_stops
     agent = Supervised(world, {
         "agent": {"description": {"identifying_attributes": {"service.name": "edge"}}},
         "capabilities": {"accepts_opamp_connection_settings": True},
-        "healthcheck": {"endpoint": f"127.0.0.1:{port}"},
+        "healthcheck": {"endpoint": f"localhost:{port}"},
     })
     described = attributes(agent.latest("agentDescription"), "identifyingAttributes")
     equal((described["service.name"], described["service.version"]), ("edge", "0.164.0"), "description")
@@ -169,7 +170,7 @@ def test_v27_supervisor_upgrades_the_collector_and_rolls_back_a_crashing_upgrade
     for version, body, signed, cause in (
         ("unsigned", "", False, "no signature"),
         ("broken", "echo 'bad ELF' >&2; exit 126", True, "bad ELF"),
-        ("crashing", 'case "$2" in */config/*) (sleep 0.5; kill -KILL $$) & esac', True, "killed by SIGKILL"),
+        ("crashing", '[ "$1" = --config ] && grep -q file_log "$2" && { (sleep 0.5; kill -KILL $$) & }', True, "killed by SIGKILL"),
     ):
         offer(version, body, signed)
         status = result(version)
@@ -177,7 +178,7 @@ def test_v27_supervisor_upgrades_the_collector_and_rolls_back_a_crashing_upgrade
         agent.pipeline.delivers("v2")
 
     # This version never reports, so the supervisor is killed in the middle of its trial.
-    offer("interrupted", f'case "$2" in */config/*) touch {folder}/running; exec sleep 600; esac')
+    offer("interrupted", f'[ "$1" = --config ] && grep -q file_log "$2" && touch {folder}/running && exec sleep 600')
     wait_for("the trial", (folder / "running").exists)
     agent.kill()
     agent.start()
@@ -187,8 +188,28 @@ def test_v27_supervisor_upgrades_the_collector_and_rolls_back_a_crashing_upgrade
     agent.pipeline.delivers("local")
 
 
+def test_v30_v31_supervisor_hands_a_port_over_between_changes_and_follows_no_link_when_it_cleans_up(world):
+    agent, port, outside = Supervised(world), fixed_port(), world.folder / "outside"
+    outside.mkdir()
+    (outside / "effective.yaml").write_text("precious")
+    for name in ("config", "candidate"):
+        (agent.storage / "muster" / name).symlink_to(outside)
+    for revision in ("one", "two", "three"):
+        extension = {"health_check": {"endpoint": f"127.0.0.1:{port}"}}
+        agent.applies(agent.pipeline.config(revision, extensions=extension, service={"extensions": ["health_check"]}))
+    equal((outside / "effective.yaml").read_text(), "precious", "the file behind the link")
+    # The Collector reads its file again on SIGHUP, after it got the first copy through a FIFO.
+    log = agent.storage / "muster/agent.log"
+    starts = log.read_text().count("Everything is ready")
+    (pid,) = (pid for pid in agent.processes() if pathlib.Path(f"/proc/{pid}/comm").read_text() == "collector\n")
+    os.kill(pid, signal.SIGHUP)
+    wait_for("the reload", lambda: log.read_text().count("Everything is ready") > starts)
+    check(pid in agent.processes(), "the Collector survived")
+    agent.pipeline.delivers("three")
+
+
 def test_supervisor_takes_over_from_the_upstream_supervisor(world):
-    agent = Supervised(world, {"agent": {"bootstrap_timeout": "30s"}}, start=False)
+    agent = Supervised(world, PORTABLE, start=False)
     upstream = world.start("upstream", [BIN / "opampsupervisor", "--config", agent.file], stop=signal.SIGINT)
     agent.latest("health", lambda it: it.get("healthy"))
     agent.applies(agent.pipeline.config("inherited"))
@@ -227,13 +248,19 @@ def test_supervisor_exports_the_collectors_own_metrics_and_keeps_doing_so_after_
     sink.receive("Metrics", uuid.UUID(agent.server.child.event("new_uid_given")["new"]))
 
 
-def test_sec_11_sec_14_supervisor_refuses_what_its_allow_lists_exclude(world):
-    allow = {"paths": [str(world.folder)], "components": {"receivers": ["filelog"], "exporters": ["file"]}}
+def test_sec_11_supervisor_refuses_what_its_allow_lists_exclude(world):
+    allow = {"paths": [str(world.folder)], "components": {"receivers": ["filelog"], "exporters": ["file"]}, "executables": []}
     agent = Supervised(world, {"allow": allow})
     agent.runs("allowed")
     outside = {"file_log": {"include": [f"{world.folder}-other/*"]}}
     agent.fails(agent.pipeline.config("outside", receivers=outside), "receivers.file_log.include", "outside allow.paths")
     agent.fails(agent.pipeline.config("other", exporters={"debug": {}}), "debug is not in allow.components.exporters")
+    (world.folder / "link").symlink_to(f"{world.folder}/..")
+    agent.fails(agent.pipeline.config("link", receivers={"file_log": {"include": [f"{world.folder}/link/none.log"]}}), "outside allow.paths")
+    agent.fails(agent.pipeline.config("widen", receivers=outside, allow={"paths": ["/"]}), "outside allow.paths")
+    command = {"file_log": {"command": f"{world.folder}/script"}}
+    agent.fails(agent.pipeline.config("run", receivers=command), "outside allow.executables")
+    agent.fails(agent.pipeline.config("provider", receivers={"file_log": f"${{file:{world.folder}/hidden.yaml}}"}), "only ${env:NAME}")
     agent.pipeline.delivers("allowed")
     agent.applies(agent.pipeline.config("again"))
     agent.child.stop()
@@ -241,6 +268,15 @@ def test_sec_11_sec_14_supervisor_refuses_what_its_allow_lists_exclude(world):
     agent.start()
     agent.latest("remoteConfigStatus", lambda it: "outside allow.paths" in it.get("errorMessage", ""))
     equal(agent.processes(), {}, "processes after the list was narrowed")
+    # A wider list, and then a lost copy, each make the server offer the configuration again.
+    agent.file.write_text(json.dumps(agent.settings))
+    for lost in (False, True):
+        agent.child.stop()
+        if lost:
+            (agent.storage / "muster/remote-config").unlink()
+        agent.start()
+        agent.latest("remoteConfigStatus", lambda it: it.get("status", "").endswith("APPLIED"))
+        agent.pipeline.delivers("again")
 
 
 def test_v7_v19_v26_supervisor_explains_a_collector_that_never_reports_and_holds_its_port(world):

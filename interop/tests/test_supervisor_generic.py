@@ -7,7 +7,7 @@ import urllib.request
 import uuid
 
 from client_harness import b64, bearer
-from supervised import Supervised, fixed_port, script
+from supervised import Supervised, fixed_port, script, start_supervisor
 from test_client_telemetry import Sink
 from world import ROOT, check, equal, identity, wait_for
 
@@ -64,15 +64,19 @@ def generic(world, body, **agent):
     return Supervised(world, {"agent": {"mode": "generic", "executable": executable, "config_files": [], **agent}})
 
 
-def test_v1_v28_supervisor_restarts_a_crashing_program_with_backoff_and_its_environment(world):
+def test_v1_v23_v28_supervisor_restarts_a_crashing_program_with_backoff_and_its_environment(world):
     begun, starts = time.monotonic(), world.folder / "starts"
     agent = generic(world, f'echo >> {starts}; echo "region is $REGION"; exit 7', env={"REGION": "eu-1"})
     wait_for("three starts", lambda: starts.exists() and len(starts.read_text()) >= 3)
     check(time.monotonic() - begun >= 3, "the pauses of 1 s and 2 s were skipped")
     agent.latest("health", lambda it: "exited with code 7" in it.get("lastError", "") and "region is eu-1" in it["lastError"])
+    agent.child.stop()
+    # The program asks the supervisor to stop, and exits at the same moment.
+    script(world.folder / "program", "kill -TERM $PPID; exit 7")
+    equal(start_supervisor(world, agent.file).process.wait(60), 0, "exit code")
 
 
-def test_v13_v20_supervisor_ends_a_program_that_ignores_signals_and_its_children(world):
+def test_v13_supervisor_ends_a_program_that_ignores_signals_and_its_children(world):
     ready = world.folder / "ready"
     agent = generic(world, f"trap '' TERM; sleep 600 & touch {ready}; wait", stop_grace_period="200ms")
     wait_for("the program", ready.exists)

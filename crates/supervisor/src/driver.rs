@@ -3,6 +3,7 @@
 
 mod agent;
 mod launcher;
+mod standby;
 mod startup;
 mod telemetry;
 
@@ -20,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::description;
-use crate::machine::{Action, Input, Machine, Slot};
+use crate::machine::{Action, Input, Machine, Slot, Transition};
 use crate::plan::Plan;
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
@@ -39,7 +40,7 @@ struct Driver {
     queue: VecDeque<Job>,
     current: Arc<Plan>,
     trial: Option<Trial>,
-    validation: JoinSet<Result<Option<Identity>, String>>,
+    validation: JoinSet<Result<Box<Prepared>, String>>,
     run: Option<agent::Run>,
     telemetry: Option<telemetry::Telemetry>,
     /// What the agent said about itself last.
@@ -53,10 +54,17 @@ struct Driver {
 struct Trial {
     job: Job,
     plan: Arc<Plan>,
-    /// The identity of an upgraded Collector.
-    identity: Option<Identity>,
+    prepared: Prepared,
     /// The agent's output belongs to this trial.
     validated: bool,
+}
+
+/// What validation leaves for the rest of the trial.
+#[derive(Default)]
+struct Prepared {
+    /// The identity of an upgraded Collector.
+    identity: Option<Identity>,
+    standby: Option<standby::Standby>,
 }
 
 pub(crate) async fn run(
@@ -91,7 +99,7 @@ enum Wakeup {
     Agent(crate::process::Event),
     Server(Notification),
     Offer(Job),
-    Validated(Result<Option<Identity>, String>),
+    Validated(Result<Box<Prepared>, String>),
     Timer,
 }
 
@@ -123,7 +131,7 @@ impl Driver {
             Wakeup::Validated(result) => {
                 let Some(trial) = &mut self.trial else { return };
                 trial.validated = result.is_ok();
-                let result = result.map(|identity| trial.identity = identity);
+                let result = result.map(|prepared| trial.prepared = *prepared);
                 self.feed(Input::Validated(result));
             }
         }
@@ -214,7 +222,8 @@ impl Driver {
             Ok(plan) => {
                 let transition = self.current.transition(&plan, settings.agent.reload.is_some());
                 tracing::info!(?transition, "trying a change");
-                self.trial = Some(Trial { job, plan: Arc::new(plan), identity: None, validated: true });
+                self.trial =
+                    Some(Trial { job, plan: Arc::new(plan), prepared: Prepared::default(), validated: true });
                 self.feed(Input::Propose(transition));
             }
             Err(reason) => self.finish(job, Err(reason)),
@@ -231,11 +240,7 @@ impl Driver {
 
     fn perform(&mut self, action: Action) {
         match action {
-            Action::Validate => {
-                let (launcher, plan) = (self.launcher.clone(), self.plan(Slot::Candidate));
-                let upgrade = plan.desired.executable != self.current.desired.executable;
-                self.validation.spawn(async move { launcher.validate(&plan, upgrade).await });
-            }
+            Action::Validate => self.validate(),
             Action::Start(slot) => {
                 if let Err(reason) = self.start_agent(self.plan(slot)) {
                     self.feed(Input::Exited(reason));
@@ -273,13 +278,27 @@ impl Driver {
         }
     }
 
+    fn validate(&mut self) {
+        let (launcher, plan) = (self.launcher.clone(), self.plan(Slot::Candidate));
+        let upgrade = plan.desired.executable != self.current.desired.executable;
+        let restarts =
+            self.current.transition(&plan, launcher.settings.agent.reload.is_some()) == Transition::Restart;
+        let overlap = restarts && self.run.as_ref().is_some_and(|run| run.connection.is_some());
+        self.validation.spawn(async move {
+            let identity = launcher.validate(&plan, upgrade).await?;
+            let standby = if overlap { standby::Standby::start(&launcher, plan).await } else { None };
+            Ok(Box::new(Prepared { identity, standby }))
+        });
+    }
+
     fn signal(&self, signal: Signal) {
         self.run.iter().for_each(|run| run.process.signal(signal));
     }
 
     fn accept(&mut self) {
-        let Some(Trial { job, plan, identity, .. }) = self.trial.take() else { return };
-        if let Some(Identity { description, components }) = identity.filter(|_| plan.files.is_none()) {
+        let Some(Trial { job, plan, prepared, .. }) = self.trial.take() else { return };
+        if let Some(Identity { description, components }) = prepared.identity.filter(|_| plan.files.is_none())
+        {
             (self.description, self.probe_error) = (description, None);
             self.report_description();
             self.client.set(Status::AvailableComponents(components));

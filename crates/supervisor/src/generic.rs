@@ -6,6 +6,7 @@ use tokio::net::TcpStream;
 use url::{Position, Url};
 
 use crate::plan::{Desired, Files};
+use crate::policy::REFUSED;
 use crate::settings::Generic;
 
 /// The local files, overlaid with the remote ones. `None` while a remote file has no local default.
@@ -15,7 +16,7 @@ pub(crate) fn compose(mode: &Generic, desired: &Desired) -> Result<Option<Files>
         let allowed = mode.remote_files.iter().find(|allowed| name.is_empty() || name == *allowed);
         let allowed = allowed.ok_or_else(|| {
             let names = mode.remote_files.join(", ");
-            format!("refused by the supervisor's allow list: {name:?} is not in agent.remote_files [{names}]")
+            format!("{REFUSED}: {name:?} is not in agent.remote_files [{names}]")
         })?;
         if remote.insert(allowed.clone(), file.body.clone()).is_some() {
             return Err(format!("{allowed:?} was offered twice, once as the unnamed file"));
@@ -38,8 +39,15 @@ pub(crate) fn effective_config(mode: &Generic, desired: &Desired) -> wire::Agent
     wire::AgentConfigMap { config_map }
 }
 
+/// Splits `HOST:PORT` or `[IPV6]:PORT`.
+pub(crate) fn host_and_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
 pub(crate) async fn check_tcp(address: &str) -> Result<TcpStream, String> {
-    TcpStream::connect(address).await.map_err(|error| format!("cannot connect to {address}: {error}"))
+    let (host, port) = host_and_port(address).unwrap_or_default();
+    outbound::dns::connect(host, port).await.map_err(|error| format!("cannot connect to {address}: {error}"))
 }
 
 /// Healthy if a GET returns a status from 200 to 399.

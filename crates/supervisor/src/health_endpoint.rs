@@ -27,9 +27,14 @@ impl Handler for NoAgents {
 }
 
 pub(crate) async fn serve(address: &str) -> Result<(), String> {
-    let address = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
-    let listener = tokio::net::TcpListener::bind(&address).await;
-    let listener = listener.map_err(|error| format!("cannot listen on {address} (healthcheck): {error}"))?;
+    let (host, port) =
+        crate::generic::host_and_port(address).ok_or("healthcheck.endpoint: expected HOST:PORT")?;
+    let failed = |error| format!("cannot listen on {address} (healthcheck.endpoint): {error}");
+    let hosts =
+        outbound::dns::addresses(if host.is_empty() { "0.0.0.0" } else { host }).await.map_err(failed)?;
+    let mut addresses: Vec<std::net::SocketAddr> = hosts.into_iter().map(|ip| (ip, port).into()).collect();
+    addresses.sort_by_key(std::net::SocketAddr::is_ipv6);
+    let listener = tokio::net::TcpListener::bind(&addresses[..]).await.map_err(failed)?;
     let server = Server::new(NoAgents, opamp_server::Settings::default());
     server.set_fallback("/", |_| async { http::Response::new(FallbackBody::default()) });
     tokio::spawn(async move { server.serve(listener, None, std::future::pending()).await });

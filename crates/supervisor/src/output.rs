@@ -23,7 +23,8 @@ impl Tail {
     fn push(&self, line: &str) {
         let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if lines.len() == TAIL_LINES {
-            lines.pop_front();
+            let pinned = is_panic(&lines[0]) && !is_panic(line);
+            lines.remove(usize::from(pinned));
         }
         lines.push_back(line.to_owned());
     }
@@ -35,15 +36,31 @@ impl Tail {
     /// Appends the newest lines that fit, with secrets masked.
     pub(crate) fn explain(&self, reason: &str) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut output = String::new();
-        for line in lines.iter().rev().map(|line| abbreviate(&redact_message(line), TAIL_BYTES / 2)) {
-            if output.len() + line.len() > TAIL_BYTES {
+        let show = |line: &String| {
+            format!("\n{}", abbreviate(&redact_message(&without_resource(line)), TAIL_BYTES / 2 - 1))
+        };
+        let pinned = lines.front().filter(|line| is_panic(line));
+        let (head, mut output) = (pinned.map(show).unwrap_or_default(), String::new());
+        for line in lines.iter().skip(usize::from(pinned.is_some())).rev().map(show) {
+            if head.len() + output.len() + line.len() > TAIL_BYTES {
                 break;
             }
-            output = format!("\n{line}{output}");
+            output = line + &output;
         }
+        let output = head + &output;
         if output.is_empty() { reason.to_owned() } else { format!("{reason}; last output:{output}") }
     }
+}
+
+/// Go prints the cause of a crash first, followed by a long stack trace.
+fn is_panic(line: &str) -> bool {
+    line.starts_with("panic: ") || line.starts_with("fatal error: ")
+}
+
+/// Drops the attributes that the Collector repeats in every JSON log line.
+fn without_resource(line: &str) -> String {
+    let cut = |(before, rest): (&str, &str)| Some(format!("{before}{}", rest.split_once('}')?.1));
+    line.split_once(",\"resource\":{").and_then(cut).unwrap_or_else(|| line.to_owned())
 }
 
 /// Calls `sink` with each line until the pipe closes. Blocks.
@@ -101,6 +118,18 @@ mod tests {
         tail.push("cannot connect to postgres://app:hunter2@db/orders");
         let text = tail.explain("exited");
         assert!(text.len() < 3000 && text.ends_with("@db/orders") && !text.contains("hunter2"), "{text}");
+    }
+
+    #[test]
+    fn the_tail_keeps_the_cause_of_a_panic_and_drops_resource_attributes() {
+        let tail = Tail::default();
+        tail.push("panic: nil map");
+        (0..100).for_each(|_| tail.push(r#"{"msg":"m","resource":{"a":"b"},"id":1}"#));
+        let text = tail.explain("exited");
+        assert!(
+            text.starts_with("exited; last output:\npanic: nil map\n{\"msg\":\"m\",\"id\":1}\n"),
+            "{text}"
+        );
     }
 
     #[test]

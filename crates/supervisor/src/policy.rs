@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 use model::document::tree::{Node, Value};
 
+/// How every refusal begins.
+pub(crate) const REFUSED: &str = "refused by the supervisor's allow list";
+
 pub(crate) const SECTIONS: [&str; 5] = ["receivers", "processors", "exporters", "connectors", "extensions"];
 
 /// Keys, and last words of keys, whose values name a file or directory.
@@ -41,7 +44,7 @@ impl Policy {
         }
         self.check_components(remote)
             .and_then(|()| self.walk(remote, &mut Vec::new(), resolve))
-            .map_err(|reason| format!("refused by the supervisor's allow list: {reason}"))
+            .map_err(|reason| format!("{REFUSED}: {reason}"))
     }
 
     fn check_components(&self, remote: &Node) -> Result<(), String> {

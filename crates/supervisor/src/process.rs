@@ -55,7 +55,8 @@ impl Process {
         let (reader, writer) = io::pipe()?;
         let leader = watchdog.as_ref().and_then(pid);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
-        let child = command.process_group(leader.map_or(0, Pid::as_raw)).kill_on_drop(true).spawn()?;
+        command.process_group(leader.map_or(0, Pid::as_raw)).kill_on_drop(true);
+        let child = crate::huge_pages::allowed_during(|| command.spawn())?;
         let (tail, (drained, output_closed)) = (Tail::default(), oneshot::channel::<()>());
         let lines = tail.clone();
         std::thread::Builder::new().name("output".to_owned()).spawn(move || {

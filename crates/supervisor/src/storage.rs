@@ -6,6 +6,7 @@
 //! opamp-state, opamp-connection  the OpAMP client's identity, statuses and connection settings
 //! packages/                      the OpAMP client's packages
 //! config/, candidate/, probe/    rendered files, rewritten at every start
+//! effective.yaml                 a FIFO while a Collector is on standby, then a link into config/
 //! agent.log, agent.log.1         the agent's output
 //! ```
 
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn v31_rewriting_a_directory_follows_no_symbolic_link() {
+    fn rewriting_a_directory_follows_no_symbolic_link() {
         let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::write(outside.path().join("a.conf"), "precious").unwrap();
         let storage = Storage::open(folder.path().join("muster")).unwrap();

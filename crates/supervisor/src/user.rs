@@ -1,10 +1,12 @@
 //! Drops root before anything from the server is handled (SEC-3, SEC-4, SEC-21, SEC-22). The whole supervisor switches
 //! user, so downloads, archives and validation are unprivileged too.
+//!
+//! Accounts come from /etc/passwd and /etc/group: the binary is static, and glibc's NSS lookups crash in it.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use nix::unistd::{Gid, Uid, User};
+use nix::unistd::{Gid, Uid};
 use opamp_proto::wire::AgentCapabilities as Bit;
 
 use crate::settings::Settings;
@@ -13,7 +15,7 @@ const NOBODY: &str = "65534";
 
 pub(crate) fn current_name() -> String {
     let uid = Uid::effective();
-    User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name)
+    find(&uid.to_string()).map_or_else(|_| uid.to_string(), |user| user.name)
 }
 
 pub(crate) struct Account {
@@ -25,15 +27,23 @@ pub(crate) struct Account {
 
 /// Takes a name or a number. A number needs no entry in /etc/passwd, which container images often lack.
 pub(crate) fn find(name: &str) -> Result<Account, String> {
-    let number = name.parse().ok().filter(|number| *number != u32::MAX);
-    let found = number.map_or_else(|| User::from_name(name), |uid| User::from_uid(Uid::from_raw(uid)));
-    match (found.ok().flatten(), number) {
-        (Some(user), _) => Ok(Account { name: user.name, uid: user.uid, gid: user.gid, home: user.dir }),
-        (None, Some(id)) => {
-            Ok(Account { name: name.to_owned(), uid: id.into(), gid: id.into(), home: "/".into() })
-        }
-        (None, None) => Err(format!("user {name:?} not found; create it, or set agent.run_as")),
-    }
+    let number = name.parse::<u32>().ok().filter(|number| *number != u32::MAX);
+    let listed = records("/etc/passwd").into_iter().find_map(|fields| {
+        let [user, _, uid, gid, _, home, ..] = &fields[..] else { return None };
+        let (uid, gid) = (Uid::from_raw(uid.parse().ok()?), Gid::from_raw(gid.parse().ok()?));
+        let matches = user == name || number == Some(uid.as_raw());
+        matches.then(|| Account { name: user.clone(), uid, gid, home: home.into() })
+    });
+    let unlisted =
+        number.map(|id| Account { name: name.to_owned(), uid: id.into(), gid: id.into(), home: "/".into() });
+    listed
+        .or(unlisted)
+        .ok_or_else(|| format!("user {name:?} is not in /etc/passwd; create it, or give its UID"))
+}
+
+fn records(path: &str) -> Vec<Vec<String>> {
+    let bytes = std::fs::read(path).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).lines().map(|line| line.split(':').map(str::to_owned).collect()).collect()
 }
 
 /// Switches to `run_as`, or else to the user that the storage directory was last used by, or else to `nobody`.
@@ -75,8 +85,11 @@ pub(crate) fn drop_privileges(
 
 #[cfg(target_os = "linux")]
 fn switch_to(user: &Account) -> nix::Result<()> {
-    let name = std::ffi::CString::new(user.name.as_str()).map_err(|_| nix::Error::EINVAL)?;
-    nix::unistd::initgroups(&name, user.gid)?;
+    let memberships = records("/etc/group").into_iter().filter_map(|fields| {
+        let [_, _, gid, members] = &fields[..] else { return None };
+        gid.parse().ok().filter(|_| members.split(',').any(|member| member == user.name)).map(Gid::from_raw)
+    });
+    nix::unistd::setgroups(&[user.gid].into_iter().chain(memberships).collect::<Vec<_>>())?;
     nix::unistd::setgid(user.gid)?;
     nix::unistd::setuid(user.uid)
 }

@@ -2,7 +2,25 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Parser, Subcommand};
+
+use super::{Cli, Command, Global};
+
+#[derive(Debug, Parser)]
+struct SupervisorOnly {
+    #[command(flatten)]
+    global: Global,
+    #[command(flatten)]
+    args: SupervisorArgs,
+}
+
+/// Parses a valid `muster supervisor` command line without building every other command, whose definitions would stay
+/// resident for as long as the supervisor runs. Help and errors are left to the full parser.
+pub(crate) fn parse_alone() -> Option<Cli> {
+    std::env::args_os().nth(1).filter(|command| command == "supervisor")?;
+    let SupervisorOnly { global, args } = SupervisorOnly::try_parse_from(std::env::args_os().skip(1)).ok()?;
+    Some(Cli { global, command: Command::Supervisor(args) })
+}
 
 /// `muster supervisor`.
 #[derive(Debug, Args)]

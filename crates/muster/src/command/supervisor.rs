@@ -13,6 +13,7 @@ pub(crate) fn supervisor(args: SupervisorArgs, global: &Global) -> Result<(), Fa
     if let Some(SupervisorVerb::Install(args)) = args.verb {
         return install(args);
     }
+    ::supervisor::huge_pages::reexec_without();
     let settings = Settings::load(&args.config.unwrap_or_default());
     let mut settings = settings.map_err(|reason| Failure::new(Kind::Content, reason))?;
     settings.run_as = args.user.or(settings.run_as);

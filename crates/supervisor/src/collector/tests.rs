@@ -52,7 +52,7 @@ fn a_remote_file_cannot_redirect_or_disable_the_opamp_extension() {
 }
 
 #[test]
-fn v21_any_changed_value_restarts_and_an_equivalent_file_does_not() {
+fn any_changed_value_restarts_and_an_equivalent_file_does_not() {
     let plan = |files| Plan::render(&settings(""), desired(files), 1).unwrap();
     let current = plan(&[("a", "processors: {batch: {timeout: 1s, send_batch_size: 5}}")]);
     for (files, want) in [
@@ -66,7 +66,7 @@ fn v21_any_changed_value_restarts_and_an_equivalent_file_does_not() {
 }
 
 #[test]
-fn sec_6_sec_8_allow_lists_bind_remote_files_only_and_cannot_be_replaced_by_them() {
+fn allow_lists_bind_remote_files_only_and_cannot_be_replaced_by_them() {
     let local = "  config_files: ['yaml:{receivers: {filelog: {include: [/etc/app.log]}}}']\nallow: {paths: [], executables: []}";
     assert!(Plan::render(&settings(local), desired(&[("", "exporters: {nop: }")]), 1).is_ok());
     for body in [

@@ -8,7 +8,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::Driver;
-use super::launcher::CONFIG;
+use super::launcher::{CONFIG, Launcher};
+use super::telemetry::LogExporter;
 use crate::collector::link::{Connection, Report};
 use crate::description::{self, unix_nanos};
 use crate::generic;
@@ -31,15 +32,16 @@ pub(super) struct Run {
     tasks: JoinSet<()>,
 }
 
-impl Driver {
-    pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
-        self.run = None;
-        let (launcher, agent) = (&self.launcher, &self.launcher.settings.agent);
-        let directory = self.write_config(&plan)?;
+impl Run {
+    pub(super) fn spawn(
+        launcher: &Launcher,
+        plan: Arc<Plan>,
+        words: &[String],
+        export: Option<LogExporter>,
+    ) -> Result<Self, String> {
+        let (agent, storage) = (&launcher.settings.agent, &launcher.storage.directory);
         let (sender, events) = mpsc::unbounded_channel();
-        let mut log =
-            Log::new((!agent.passthrough_logs).then(|| launcher.storage.directory.join("agent.log")));
-        let export = self.telemetry.as_ref().map(|telemetry| telemetry.log.clone());
+        let mut log = Log::new((!agent.passthrough_logs).then(|| storage.join("agent.log")));
         let (failures, pattern) =
             (sender.clone(), agent.reload.as_ref().and_then(|it| it.error_output.clone()));
         let sink = move |line: &str| {
@@ -52,22 +54,30 @@ impl Driver {
                 let _ = failures.send(Event::ErrorOutput(format!("the agent printed {pattern:?}")));
             }
         };
-        let words = launcher.agent_command(None);
-        let process = launcher.spawn(&words, &plan.desired.executable, &directory, sender.clone(), sink)?;
+        let process =
+            launcher.spawn(words, &plan.desired.executable, &storage.join(CONFIG), sender.clone(), sink)?;
+        let (health, tasks) = (wire::ComponentHealth::default(), JoinSet::new());
+        Ok(Self { process, events, sender, plan, started: unix_nanos(), health, connection: None, tasks })
+    }
+}
+
+impl Driver {
+    pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+        self.run = None;
+        self.write_config(&plan)?;
+        let trial = self.trial.as_mut().filter(|trial| Arc::ptr_eq(&trial.plan, &plan));
+        let standby = trial.and_then(|trial| trial.prepared.standby.take());
+        self.run = Some(match standby.and_then(|standby| standby.release(&plan)) {
+            Some(run) => run,
+            None => {
+                let export = self.telemetry.as_ref().map(|telemetry| telemetry.log.clone());
+                Run::spawn(&self.launcher, plan, &self.launcher.agent_command(None, "{config_dir}"), export)?
+            }
+        });
         tracing::info!("agent started");
         if let Some(telemetry) = &self.telemetry {
             telemetry.starts.add(1, &[]);
         }
-        self.run = Some(Run {
-            process,
-            events,
-            sender,
-            plan,
-            started: unix_nanos(),
-            health: wire::ComponentHealth::default(),
-            connection: None,
-            tasks: JoinSet::new(),
-        });
         Ok(())
     }
 

@@ -41,11 +41,11 @@ impl Launcher {
         self.link.as_ref().map_or(0, |link| link.port)
     }
 
-    /// The command line that starts the agent, with placeholders.
-    pub(super) fn agent_command(&self, subcommand: Option<&str>) -> Vec<String> {
+    /// The command line that starts the agent, with placeholders. A Collector reads its file from `directory`.
+    pub(super) fn agent_command(&self, subcommand: Option<&str>, directory: &str) -> Vec<String> {
         let mut words: Vec<_> = ["{executable}"].into_iter().chain(subcommand).map(str::to_owned).collect();
         if self.link.is_some() {
-            words.extend(["--config".to_owned(), format!("{{config_dir}}/{CONFIG_FILE}")]);
+            words.extend(["--config".to_owned(), format!("{directory}/{CONFIG_FILE}")]);
         }
         [words, self.settings.agent.args.clone()].concat()
     }
@@ -101,7 +101,7 @@ impl Launcher {
         let executable = &plan.desired.executable;
         let identity = if upgrade { self.probe(executable).await? } else { None };
         let words = match &self.settings.mode {
-            Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate")),
+            Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate"), "{config_dir}"),
             Mode::Collector(_) => Vec::new(),
             Mode::Generic(mode) => mode.validate.clone(),
         };
@@ -121,7 +121,8 @@ impl Launcher {
         let Mode::Collector(mode) = &self.settings.mode else { return Ok(None) };
         let directory = self.storage.write("probe", &collector::bootstrap(mode, self.port())?)?;
         let (events, mut received) = mpsc::unbounded_channel();
-        let process = self.spawn(&self.agent_command(None), executable, &directory, events, |_| {})?;
+        let process =
+            self.spawn(&self.agent_command(None, "{config_dir}"), executable, &directory, events, |_| {})?;
         let reason = match timeout(mode.bootstrap_timeout, identify(&mut received)).await {
             Ok(Ok(identity)) => {
                 process.signal(Signal::SIGKILL);

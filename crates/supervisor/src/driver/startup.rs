@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use opamp_client::{FileStorage, Packages, Storage as _, TelemetrySettings};
-use opamp_proto::wire::{AgentCapabilities as Bit, PackageType, RemoteConfigStatuses};
+use opamp_client::{FileStorage, Packages, Saved, Storage as _, TelemetrySettings};
+use opamp_proto::wire::{AgentCapabilities as Bit, AgentRemoteConfig, PackageType, RemoteConfigStatuses};
 use opamp_proto::{InstanceUid, Moment};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -16,6 +16,7 @@ use super::telemetry::Telemetry;
 use crate::collector::link::Link;
 use crate::machine::Machine;
 use crate::plan::{Desired, Plan};
+use crate::policy::REFUSED;
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
 use crate::uplink::{self, Jobs};
@@ -124,10 +125,28 @@ fn restore(
     telemetry.metrics = accepted.own_metrics.filter(|_| enabled(Bit::ReportsOwnMetrics));
     telemetry.traces = accepted.own_traces.filter(|_| enabled(Bit::ReportsOwnTraces));
     telemetry.logs = accepted.own_logs.filter(|_| enabled(Bit::ReportsOwnLogs));
-    let remote = storage.remote_config()?.filter(|_| enabled(Bit::AcceptsRemoteConfig));
+    let stored = storage.remote_config()?;
+    if let Some(reset) = saved.clone().and_then(|saved| reset_stale_status(saved, stored.as_ref())) {
+        client_state.save(&reset).map_err(|error| error.to_string())?;
+    }
+    let remote = stored.filter(|_| enabled(Bit::AcceptsRemoteConfig));
     let status = saved.and_then(|saved| saved.remote_config).map(|config| config.status);
     let desired = Desired { remote, telemetry, executable, instance_uid, fallback: false };
     Ok((desired, status == Some(RemoteConfigStatuses::Applying)))
+}
+
+/// Makes the server offer its configuration again if the stored copy is gone, or if an allow list refused it: the
+/// operator may have changed the list since. The client asks for that when it finds an interrupted attempt.
+fn reset_stale_status(mut saved: Saved, stored: Option<&AgentRemoteConfig>) -> Option<Saved> {
+    let last = saved.remote_config.as_mut()?;
+    let lost =
+        last.status == RemoteConfigStatuses::Applied && stored.is_none_or(|it| it.config_hash != last.hash);
+    if !lost && !last.error.starts_with(REFUSED) {
+        return None;
+    }
+    (last.status, last.interruptions) = (RemoteConfigStatuses::Applying, 0);
+    last.error.clear();
+    Some(saved)
 }
 
 fn new_uid() -> Result<InstanceUid, String> {

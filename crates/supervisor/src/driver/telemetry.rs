@@ -9,10 +9,12 @@ use opamp_client::opentelemetry::metrics::{Counter, Gauge, MeterProvider as _};
 
 const SCOPE: &str = "muster-supervisor";
 
+pub(super) type LogExporter = Arc<dyn Fn(&str) + Send + Sync>;
+
 pub(super) struct Telemetry {
     pub(super) starts: Counter<u64>,
     pub(super) healthy: Gauge<u64>,
-    pub(super) log: Arc<dyn Fn(&str) + Send + Sync>,
+    pub(super) log: LogExporter,
 }
 
 impl Telemetry {

@@ -84,7 +84,7 @@ impl Sim {
 }
 
 #[test]
-fn v1_restarts_back_off_and_a_stable_run_resets_the_backoff() {
+fn restarts_back_off_and_a_stable_run_resets_the_backoff() {
     let mut sim = Sim::starting();
     for seconds in [1, 2, 4, 8, 16, 30, 30] {
         assert_eq!(sim.exit(), [ReportDown("exit 1".into())]);
@@ -97,7 +97,7 @@ fn v1_restarts_back_off_and_a_stable_run_resets_the_backoff() {
 }
 
 #[test]
-fn v2_a_starting_agent_is_not_reported_unhealthy_until_its_time_is_up() {
+fn a_starting_agent_is_not_reported_unhealthy_until_its_time_is_up() {
     let mut sim = Sim::starting();
     assert_eq!(sim.feed(Input::Health(Err("starting".into()))), []);
     assert_eq!(sim.after(30_000), [ReportDown("the agent is not healthy after 30s: starting".into())]);
@@ -105,7 +105,7 @@ fn v2_a_starting_agent_is_not_reported_unhealthy_until_its_time_is_up() {
 }
 
 #[test]
-fn v11_a_candidate_is_accepted_only_after_an_unbroken_healthy_window_and_its_commit() {
+fn a_candidate_is_accepted_only_after_an_unbroken_healthy_window_and_its_commit() {
     let mut sim = Sim::trying();
     sim.feed(Input::Health(Ok(())));
     assert_eq!(sim.wait(4000), []);
@@ -117,7 +117,7 @@ fn v11_a_candidate_is_accepted_only_after_an_unbroken_healthy_window_and_its_com
 }
 
 #[test]
-fn v11_a_crash_within_the_window_is_rejected_and_rolled_back_at_once() {
+fn a_crash_within_the_window_is_rejected_and_rolled_back_at_once() {
     let mut sim = Sim::trying();
     sim.feed(Input::Health(Ok(())));
     sim.wait(4999);
@@ -201,7 +201,7 @@ fn a_failed_reload_is_undone_by_a_reload_and_then_by_a_restart() {
 }
 
 #[test]
-fn v5_an_empty_candidate_stops_the_agent_for_good() {
+fn an_empty_candidate_stops_the_agent_for_good() {
     let mut sim = Sim::running();
     sim.feed(Input::Propose(Transition::Stop));
     assert_eq!(sim.feed(Input::Validated(Ok(()))), [Terminate]);
@@ -212,7 +212,7 @@ fn v5_an_empty_candidate_stops_the_agent_for_good() {
 }
 
 #[test]
-fn v13_v30_an_agent_that_ignores_the_signal_is_killed_and_its_successor_waits_for_its_exit() {
+fn an_agent_that_ignores_the_signal_is_killed_and_its_successor_waits_for_its_exit() {
     let mut sim = Sim::running();
     assert_eq!(sim.feed(Input::Restart), [Terminate]);
     assert_eq!(sim.after(10_000), [Kill]);
@@ -221,7 +221,7 @@ fn v13_v30_an_agent_that_ignores_the_signal_is_killed_and_its_successor_waits_fo
 }
 
 #[test]
-fn v23_a_shutdown_and_an_exit_in_either_order_end_without_a_restart() {
+fn a_shutdown_and_an_exit_in_either_order_end_without_a_restart() {
     let mut sim = Sim::running();
     sim.exit();
     assert_eq!(sim.feed(Input::Shutdown), [Exit]);

@@ -17,7 +17,7 @@ fn refused(text: &str, cause: &str) {
 }
 
 #[test]
-fn sec_9_sec_10_paths_outside_the_list_are_refused_wherever_they_stand() {
+fn paths_outside_the_list_are_refused_wherever_they_stand() {
     for text in [
         "receivers: {filelog: {include: [/srv/logs/a.log, /etc/shadow]}}",
         "receivers: {filelog: {include: ['/srv/logs*/x']}}",
@@ -35,7 +35,7 @@ fn sec_9_sec_10_paths_outside_the_list_are_refused_wherever_they_stand() {
 }
 
 #[test]
-fn sec_15_indirection_cannot_hide_a_path() {
+fn indirection_cannot_hide_a_path() {
     for path in ["/srv/logs/../../etc/shadow", "etc/shadow", "'${env:HOME}/x'", "'/srv/logs/${env:X}'"] {
         refused(&format!("receivers: {{filelog: {{include: [{path}]}}}}"), "must be an absolute path");
     }
@@ -50,7 +50,7 @@ fn sec_15_indirection_cannot_hide_a_path() {
 }
 
 #[test]
-fn sec_5_a_symbolic_link_out_of_an_allowed_directory_is_refused() {
+fn a_symbolic_link_out_of_an_allowed_directory_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/etc", folder.path().join("link")).unwrap();
     let policy = Policy { paths: Some(vec![folder.path().to_owned()]), ..Policy::default() };
@@ -65,7 +65,7 @@ fn sec_5_a_symbolic_link_out_of_an_allowed_directory_is_refused() {
 }
 
 #[test]
-fn sec_7_sec_12_only_listed_executables_may_be_named() {
+fn only_listed_executables_may_be_named() {
     assert_eq!(check("receivers: {exec: {command: /opt/checks/disk}}"), Ok(()));
     refused("receivers: {exec: {command: /srv/logs/upload}}", "is outside allow.executables");
     refused("receivers: {jmx: {jar_path: /tmp/x.jar}}", "is outside allow.executables");
@@ -73,7 +73,7 @@ fn sec_7_sec_12_only_listed_executables_may_be_named() {
 }
 
 #[test]
-fn sec_13_only_listed_components_may_be_configured() {
+fn only_listed_components_may_be_configured() {
     let policy = Policy { components: Some(vec![("receivers", "filelog".into())]), ..Policy::default() };
     assert_eq!(check_with(&policy, "receivers: {file_log/app: , filelog: }\nextensions: {opamp: }"), Ok(()));
     let error = check_with(&policy, "exporters: {filelog: }").unwrap_err();

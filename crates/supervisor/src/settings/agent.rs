@@ -176,7 +176,7 @@ fn command(field: &Field<'_>) -> Result<Vec<String>, String> {
 fn health_check(field: &Field<'_>) -> Result<Option<HealthCheck>, String> {
     field.only(&["http", "tcp", "command", "interval", "timeout"])?;
     let plain_url = |text: &str| url::Url::parse(text).ok().filter(|url| url.scheme() == "http");
-    let address = |text: &str| text.rsplit_once(':')?.1.parse::<u16>().ok().map(|_| text.to_owned());
+    let address = |text: &str| crate::generic::host_and_port(text).map(|_| text.to_owned());
     let checks = [
         field.get("http").parsed("an http:// URL", plain_url)?.map(HealthCheck::Http),
         field.get("tcp").parsed("HOST:PORT", address)?.map(HealthCheck::Tcp),

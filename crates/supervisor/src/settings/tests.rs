@@ -31,7 +31,7 @@ fn minimal(more: &str) -> String {
 }
 
 #[test]
-fn sec_16_nothing_is_accepted_from_the_server_by_default() {
+fn nothing_is_accepted_from_the_server_by_default() {
     let names: Vec<_> = settings("").capabilities.names().collect();
     assert!(names.iter().all(|name| name.starts_with("Reports")) && names.len() == 5, "{names:?}");
     let unsigned = settings("capabilities: {accepts_packages: true}");
