@@ -81,7 +81,7 @@ async function opensShell(page) {
   const rows = page.locator('.xterm-rows');
   await page.keyboard.type("printf '\\033[38;2;255;165;0m%s\\033[0m\\n' sum-$((6 * 7)); stty size\n");
   assert.equal(await rows.getByText('sum-42').evaluate((span) => getComputedStyle(span).color), 'rgb(255, 165, 0)');
-  await rows.getByText(new RegExp(`^${await rows.locator('> div').count()} \\d+\\s*$`)).first().waitFor();
+  await rows.getByText(new RegExp(`^${await rows.locator('> div').count()}\\s\\d+\\s*$`)).first().waitFor();
   await look(page, 'a terminal');
   await page.keyboard.type('exit 3\n');
   await summary(page, 'The shell exited with code 3.');

@@ -194,7 +194,7 @@ export const SCREENS = [
   ['work-jobs', work('/jobs', 'exit code 2'), { whole: true }],
   ['work-images', work('/images', 'blog/theme')],
   ['work-volumes', work('/volumes', 'succeeded'), { whole: true }],
-  ['work-upgrades', work('/upgrades', '2 of 3 hosts upgraded')],
+  ['work-upgrades', work('/upgrades', /2 of \d hosts upgraded/)],
   ['work-terminal', work('/services/blog/app/terminal', 'Open shell')],
   ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
