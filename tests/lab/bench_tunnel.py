@@ -48,7 +48,11 @@ def start_ssh(ground: OneHost, container_ip: str) -> None:
 
 def transfer(sender: socket.socket, receiver: socket.socket, size: int) -> float:
     """MB/s of incompressible data."""
-    thread = threading.Thread(target=lambda: [sender.sendall(BLOCK) for _ in range(size // len(BLOCK))])
+    def send() -> None:
+        for _ in range(size // len(BLOCK)):
+            sender.sendall(BLOCK)
+
+    thread = threading.Thread(target=send)
     buffer, received, begun = bytearray(1 << 20), 0, time.perf_counter()
     thread.start()
     while received < size:

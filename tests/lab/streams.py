@@ -20,7 +20,12 @@ def start_exec(plane: Plane, *argv: str, env: dict[str, str] | None = None, **op
     """`muster exec` with pipes, unless `options` say otherwise. It ends with the plane's world."""
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **options}
     process = subprocess.Popen(plane.command("exec", *argv), env={"PATH": "/usr/bin:/bin", **plane.environment(), **(env or {})}, **pipes)
-    plane.world.later(lambda: (process.kill(), process.wait()))
+
+    def end() -> None:
+        process.kill()
+        process.wait()
+
+    plane.world.later(end)
     return process
 
 

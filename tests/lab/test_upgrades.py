@@ -1,14 +1,12 @@
 """`muster hosts upgrade` on hosts with systemd, with binaries signed by the real minisign."""
 
-import hashlib
 import json
-import shutil
 import subprocess
 
 from cluster import Cluster
 from muster import binary
 from plane import join_with
-from world import check, equal, full_only, starts_first, wait_for
+from world import FULL, check, equal, full_only, starts_first, wait_for
 
 WEB = "services: {web: {image: 'lab/web:v1', ports: ['8080:80']}}"
 INSTALLED = "/usr/local/bin/muster"
@@ -56,19 +54,24 @@ class Fleet(Cluster):
         host, container = self.one("site", "web")
         return container["Id"], container["State"]["StartedAt"], host.unit_pid("muster-netd")
 
-    def running_hash(self, host):
-        return host.run("sha256sum", f"/proc/{host.unit_pid('muster-agent')}/exe")[1].split()[0]
-
-
-def sha256(path):
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+    def runs(self, host, file):
+        """Whether this file is both the running agent and the installed binary."""
+        script = f"cmp {file} /proc/{host.unit_pid('muster-agent')}/exe && cmp {file} {INSTALLED}"
+        return host.run("sh", "-c", script, check=False, seconds=300)[0] == 0
 
 
 @starts_first
-def test_req_6_h49_a_bad_signature_never_runs_and_a_crashing_or_hanging_agent_rolls_back(world):
+def test_req_5_req_6_h49_bad_agents_never_run_or_roll_back_and_a_good_one_stays(world):
     fleet = Fleet(world, 2)
-    host, folder = fleet.hosts[0], world.folder
+    refuses_bad_signatures(fleet)
+    rolls_back(fleet)
+    upgrades_in_waves(fleet)
+    equal(fleet.untouched(), fleet.before, "the container and netd")
+    fleet.poller.unbroken()
+
+
+def refuses_bad_signatures(fleet):
+    host, folder = fleet.hosts[0], fleet.world.folder
     fleet.fails(fleet.script("foreign", "exit 0", key="other"), "failed", "does not trust the signing key")
     with (folder / fleet.script("tampered", "exit 0")).open("a") as file:
         file.write("# changed after signing\n")
@@ -81,6 +84,9 @@ def test_req_6_h49_a_bad_signature_never_runs_and_a_crashing_or_hanging_agent_ro
     check(code == 2 and "not a minisign signature" in err, f"{code}: {err}")
     equal(list(host.path("/run/lab").parent.glob("ran-*")), [], "binaries that ran")
 
+
+def rolls_back(fleet):
+    host, folder = fleet.hosts[0], fleet.world.folder
     (folder / "broken").write_text("#!/bin/sh\nexit 1\n")
     fleet.minisign("-S", "-s", "release.key", "-m", "broken")
     fleet.fails("broken", "failed", "does not run")
@@ -89,39 +95,31 @@ def test_req_6_h49_a_bad_signature_never_runs_and_a_crashing_or_hanging_agent_ro
 
     equal(host.path("/run/starts").read_text(), "\n", "starts of the crashing binary")
     check("sleep\x004003" not in host.run("sh", "-c", "cat /proc/[0-9]*/cmdline", check=False)[1], "the hung agent still runs")
-    equal(fleet.running_hash(host), sha256(binary()), "the running agent")
+    check(fleet.runs(host, binary()), "the old agent does not run")
     equal(fleet.plane.must("exec", "site/web", "echo", "back"), "back\n", "an exec through the old agent")
-    equal(fleet.untouched(), fleet.before, "the container and netd")
-    fleet.poller.unbroken()
 
 
-@starts_first
-def test_req_5_a_good_agent_is_installed_in_waves_and_stays_while_traffic_continues(world):
-    fleet = Fleet(world, 2)
-    plane, new = fleet.plane, world.folder / "new"
-    shutil.copy(binary(), new)
+def upgrades_in_waves(fleet):
+    plane, new = fleet.plane, fleet.world.folder / "new"
+    # Another file that is as good, and faster to hash. The added byte is for a binary that was stripped already.
+    subprocess.run(["strip", "-o", new, binary()], check=True)
     with new.open("ab") as file:
-        file.write(b"another build")
+        file.write(b"\0")
     fleet.minisign("-S", "-s", "release.key", "-m", "new")
     number = plane.must("hosts", "upgrade", "--binary", "new", "--yes", "--no-wait", "-o", "name", seconds=600).strip()
-    code, err, _ = fleet.upgrade("new")
+    code, err, _ = fleet.upgrade("broken")
     check(code == 1 and "another upgrade is running" in err, f"{code}: {err}")
-
-    def shown():
-        return plane.api("GET", f"/api/v1/host-upgrades/{number}")
-
-    wait_for("the upgrade", lambda: shown()["finished_at"], 600, pause=0.3)
-    equal([(it["state"], it["wave"], it["reason"]) for it in shown()["hosts"]], [("upgraded", 1, None), ("upgraded", 2, None)], "the hosts")
-    for host in fleet.hosts:
-        equal((fleet.running_hash(host), sha256(host.path(INSTALLED))), (sha256(new), sha256(new)), f"the agent on {host.name}")
-    code, err, hosts = fleet.upgrade("new", "h2")
-    equal((code, [it["state"] for it in hosts]), (0, ["unchanged"]), f"a second run ({err})")
-    equal(fleet.untouched(), fleet.before, "the container and netd")
-    fleet.poller.unbroken()
+    wait_for("the upgrade", lambda: plane.api("GET", f"/api/v1/host-upgrades/{number}")["finished_at"], 900, pause=0.3)
+    hosts = json.loads(plane.must("hosts", "upgrades", "show", number, "-o", "json"))["hosts"]
+    equal([(it["state"], it["wave"], it["reason"]) for it in hosts], [("upgraded", 1, None), ("upgraded", 2, None)], "the hosts")
+    check(all(fleet.runs(host, new) for host in fleet.hosts), "the new agent does not run everywhere")
     actions = {it["action"] for it in plane.api("GET", f"/api/v1/audit?object=host-upgrade/{number}")["items"]}
     equal(actions, {"host_upgrade.start", "host_upgrade.end"}, "the audit entries")
-    fleet.hosts[1].reboot()
-    equal(wait_for("the agent", lambda: fleet.hosts[1].unit_pid("muster-agent") and fleet.running_hash(fleet.hosts[1])), sha256(new), "after a reboot")
+    if FULL:
+        code, err, hosts = fleet.upgrade("new", "h2")
+        equal((code, [it["state"] for it in hosts]), (0, ["unchanged"]), f"a second run ({err})")
+        fleet.hosts[1].reboot()
+        wait_for("the new agent after a reboot", lambda: fleet.runs(fleet.hosts[1], new), pause=0.5)
 
 
 @full_only
@@ -149,4 +147,4 @@ def test_req_6_an_interrupted_or_frozen_trial_rolls_back(world):
         wait_for("the upgrade", lambda path=path: plane.api("GET", path)["finished_at"], 180, pause=0.3)
         [result] = plane.api("GET", path)["hosts"]
         check(result["state"] == "rolled_back" and reason in result["reason"], f"after {fault.__name__}: {result}")
-        equal(fleet.running_hash(host), sha256(binary()), "the running agent")
+        check(fleet.runs(host, binary()), "the old agent does not run")

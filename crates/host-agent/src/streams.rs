@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// The most bytes read from a socket at once.
-const READ: usize = 128 << 10;
+const READ: usize = 64 << 10;
 /// The most output that is buffered for a process that has exited: more than the engine and the pipes hold.
 const FINAL_OUTPUT: usize = 4 << 20;
 

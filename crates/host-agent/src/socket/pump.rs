@@ -20,7 +20,7 @@ use super::Order;
 use crate::dial::Connection;
 
 /// How many stream frames are written at once. A control message waits for no more than these.
-const BATCH: usize = 8;
+const BATCH: usize = 4;
 
 /// What one turn came to.
 pub(super) enum Step {

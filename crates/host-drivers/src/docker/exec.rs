@@ -100,7 +100,7 @@ impl Engine {
         let id = within(LIMIT, "exec", self.docker.create_exec(container, config)).await?.id;
         // With `tty: false` the engine frames terminal output too. The library would misread raw output that starts
         // with a byte below 3.
-        let options = StartExecOptions { detach: false, tty: false, output_capacity: Some(128 << 10) };
+        let options = StartExecOptions { detach: false, tty: false, output_capacity: Some(80 << 10) };
         let started = within(LIMIT, "exec", self.docker.start_exec(&id, Some(options))).await?;
         let StartExecResults::Attached { output, input } = started else {
             return Err(retry("exec: the engine did not attach".to_owned()));

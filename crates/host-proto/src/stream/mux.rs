@@ -11,8 +11,9 @@ use super::{Channel, MAX_DATA, MAX_STREAMS, Payload, Reset, ResetCode, WINDOW};
 
 /// Consumed bytes are acknowledged in steps of this size.
 const ACK_STEP: u64 = WINDOW / 4;
-/// Received data is merged into chunks of up to this size, for fewer writes.
-const CHUNK: usize = 128 << 10;
+/// Received data is merged into chunks of up to this size, for fewer writes. Buffers on the data path keep to a few sizes
+/// of at most 80 KiB: the allocator gives each larger size class megabytes of its own.
+const CHUNK: usize = 64 << 10;
 /// Above this many queued chunks, the interleaving of stdout and stderr is given up to bound memory.
 const MAX_CHUNKS: usize = 1024;
 /// The most resizes and signals that wait. The oldest is dropped.
@@ -362,6 +363,9 @@ fn append(queue: &mut VecDeque<Payload>, payload: Payload, limit: usize) {
             _ => None,
         });
         if let Some(chunk) = last.filter(|chunk| chunk.len() + data.len() <= limit) {
+            if chunk.len() + data.len() > MAX_DATA / 4 {
+                chunk.reserve_exact(limit - chunk.len());
+            }
             return chunk.extend_from_slice(data);
         }
     }

@@ -19,8 +19,8 @@ use yawc::{Frame, HttpWebSocket};
 
 use super::open::{Client, Failure, size};
 
-/// The size of the WebSocket's read and write buffers.
-pub(super) const BUFFER: usize = 64 << 10;
+/// The size of the WebSocket's read and write buffers. One chunk of output or two of the CLI's messages fit.
+pub(super) const BUFFER: usize = 80 << 10;
 /// The longest text message: a command with its environment.
 const MAX_TEXT: usize = 128 << 10;
 /// How long a client may take to send its request.

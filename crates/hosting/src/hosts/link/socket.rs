@@ -31,7 +31,7 @@ const SEND: Duration = Duration::from_secs(60);
 const GOODBYE: Duration = Duration::from_secs(3);
 
 /// How many stream frames are written at once. A control message waits for no more than these.
-const BATCH: usize = 8;
+const BATCH: usize = 4;
 
 /// A connection.
 pub(crate) struct Socket {

@@ -13,7 +13,7 @@ pub(crate) use exec::exec;
 pub(crate) use port_forward::port_forward;
 
 /// The most bytes in one message to the server.
-const CHUNK: usize = 128 << 10;
+const CHUNK: usize = 32 << 10;
 
 async fn open(client: &Client, target: &Target, request: &StreamRequest) -> Result<OpenStream, Failure> {
     let (project, service) = super::parts(&target.service, "service")?;
