@@ -58,6 +58,10 @@ def volumes(plane):
     return sorted((it["name"], it["host"], it["state"]) for it in plane.table("volumes", "list"))
 
 
+def succeeded(plane):
+    return [it for it in plane.api("GET", "/api/v1/backups")["items"] if it["state"] == "succeeded"]
+
+
 def until(what, probe, wanted):
     wait_for(what, lambda: equal(probe(), wanted, what) or True, 90, pause=0.3)
 
@@ -140,8 +144,13 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
     equal(cluster.inside("app", "files", "cat", "/data/row"), "kept\n", "the row from the server's copy")
     plane.restart()
     bucket.fault = None
-    wait_for("the retries", lambda: [it["state"] for it in plane.table("volumes", "backups")].count("succeeded") == 3, 180, pause=0.5)
+    equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target again")
+    wait_for("the uploads", lambda: len(succeeded(plane)) == 3, 400, pause=0.5)
     plane.until_host("h1", "online")
+    bucket.fault = "down"
+    fails(plane, 5, "ServiceUnavailable", "backup", "app/data", "--target", "offsite", "--mode", "live")
+    bucket.fault = None
+    wait_for("the automatic retry", lambda: len(succeeded(plane)) == 4, 180, pause=0.5)
 
     # A backup that was damaged at its target changes nothing that runs.
     container = cluster.one("app", "files")[1]["Id"]
@@ -151,8 +160,8 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
     equal(cluster.one("app", "files")[1]["Id"], container, "the container")
 
     plane.must("volumes", "schedule", "app/data", "* * * * * *", "--mode", "live", "--keep-last", "2")
-    expired = lambda: plane.api("GET", "/api/v1/audit?action=backup.expire")["items"]  # noqa: E731
-    wait_for("retention", expired, 120, pause=0.5)
+    first = wait_for("a scheduled backup", lambda: [it["id"] for it in succeeded(plane) if it["scheduled"]], 120, pause=0.2)[-1]
+    wait_for("its expiry", lambda: all(it["id"] != first for it in succeeded(plane)), 120, pause=0.2)
     plane.must("volumes", "unschedule", "app/data")
 
     def settled():
@@ -160,7 +169,7 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
         check(all(it["state"] in ("succeeded", "failed") for it in backups), str(backups))
         kept = [it["location"] for it in backups if it["scheduled"] and it["state"] == "succeeded"]
         equal(sorted(map(str, (plane.data / "volume-backups").rglob("*.age"))), sorted(kept), "files on the server")
-        return len(kept) >= 2 and sum(it["target"] == "offsite" for it in backups) == 3
+        return len(kept) >= 2 and sum(it["target"] == "offsite" for it in backups) == 4
 
     wait_for("only the kept files", settled, 60, pause=0.3)
 

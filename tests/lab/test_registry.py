@@ -58,5 +58,6 @@ def test_join_4_images_that_docker_pushes_run_on_hosts_and_survive_collection_an
     laptop.run("docker", "image", "prune", "--all", "--force")
     equal(docker("run", "--rm", f"{address}/{old}", "cat", "/www/index.html")[1].splitlines()[-1], first, "the first release's image")
     check("1 manifest deleted" in plane.must("images", "prune", "--older-than", "0", "--keep-releases", "1", "--yes"), "the old image stayed")
+    laptop.run("docker", "image", "prune", "--all", "--force")
     check(docker("pull", f"{address}/{old}", check=False)[0] != 0, "a pruned image can be pulled")
     docker("pull", f"{address}/shop/web:2")

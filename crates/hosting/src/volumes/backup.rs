@@ -6,9 +6,10 @@ use api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
 use host_proto::report::ReplicaState;
-use host_proto::task::Work;
 use host_proto::task::backup::{Backup, Data};
+use host_proto::task::{Outcome, Work};
 use model::hosting::{ProjectWorld, Replica, Task, TaskKind, VolumePlace};
+use scheduler::Presence;
 use scheduler::restore::{RESTORING, plain_name, users};
 use serde_json::json;
 use server_base::clock;
@@ -87,7 +88,9 @@ pub(super) fn find_volume<'a>(
     let volume = match world.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
         [one] if !one.spec.name.starts_with(RESTORING) => one,
         [_, _, ..] => {
-            return Err(ApiError::conflict(format!("several hosts have a volume {name}; name one by its ID")));
+            return Err(ApiError::conflict(format!(
+                "several hosts have a volume {name}; name one by its ID"
+            )));
         }
         _ => {
             return Err(ApiError::not_found(format!(
@@ -225,8 +228,18 @@ fn key(backup: &BackupRecord) -> String {
 
 /// Moves a running backup on once its host has reported.
 pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    let Some((task, _)) = &backup.task else { return Ok(()) };
-    let Some(outcome) = super::outcome(context, task).await? else { return Ok(()) };
+    let Some((task, host)) = &backup.task else { return Ok(()) };
+    let outcome = match super::outcome(context, task).await? {
+        Some(outcome) => outcome,
+        None if backup.file.is_none() && context.services.live.presence(host) == Presence::Gone => {
+            context
+                .store
+                .write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now())
+                .await?;
+            Outcome::failed(format!("host {} went offline", backup.host))
+        }
+        None => return Ok(()),
+    };
     let (digest, failure) = (outcome.digest.clone(), super::failure(outcome));
     let end = move |it: &mut BackupRecord| {
         let was_running = it.state == BackupState::Running;

@@ -11,7 +11,7 @@ use host_proto::task::backup::{Data, RestoreItem};
 use model::UnixMillis;
 use model::hosting::{Phase, ProjectWorld, Replica, Task, TaskKind, VolumePlace};
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{RESTORING, Switch, staged, switch};
+use scheduler::restore::{REPLACED, RESTORING, Switch, staged, switch};
 use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
@@ -39,7 +39,9 @@ pub(super) async fn start(
     let _changes = context.backups.changes.lock().await;
     let (project, items) = items(context, &request).await?;
     let world = super::project(context, &project).await?;
-    let active: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let mut active: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    // A service that does not start on one backup must not keep the operator from trying another.
+    active.retain(|it| it.state != RestoreState::Starting);
     if world.deployment.is_some() || active.iter().any(|it| it.project == world.project.name) {
         return Err(ApiError::conflict(format!(
             "{project} has a deployment or restore in progress; wait for it to end"
@@ -198,6 +200,7 @@ pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
                 )
                 .await?;
             }
+            writes.extend(restore.task.clone().map(TaskWrite::Cancel));
             tracing::warn!(restore = restore.id, "a restore of {} failed: {why}", restore.project);
             let failed = AuditEntry::of_system(now, "restore.fail", format!("project/{}", restore.project));
             entry = Some(failed.with(None, Some(json!({ "restore": restore.id, "reason": why }))));
@@ -220,6 +223,12 @@ fn restored<'a>(
 async fn step(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) -> Result<Next, StoreError> {
     if context.store.host(restore.host_id.as_str()).await?.is_none() {
         return Ok(Next::Fail(format!("host {} was removed", restore.host)));
+    }
+    if context.services.live.presence(&restore.host_id) == Presence::Gone {
+        return Ok(Next::Fail(format!("host {} went offline", restore.host)));
+    }
+    if restored(world, restore).any(|it| it.spec.name.starts_with(REPLACED)) {
+        return Ok(Next::Fail("a later restore replaced it".to_owned()));
     }
     let Some(task) = &restore.task else {
         return match restore.state {

@@ -88,6 +88,10 @@ impl TargetRecord {
                 ));
             }
         }
+        let is_pem = |it: &String| Certificate::from_pem_bundle(it.as_bytes()).is_ok_and(|it| !it.is_empty());
+        if !set.ca_pem.iter().all(is_pem) {
+            return Err(invalid("ca_pem", "the endpoint's CA is not a PEM certificate"));
+        }
         let sealed = context.sealer.seal(&sealed_as(&name), set.secret_access_key.as_bytes());
         let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
         let SetBackupTarget { endpoint, access_key_id, ca_pem, .. } = set;
@@ -212,5 +216,6 @@ pub(super) fn describe(error: impl std::error::Error) -> String {
     {
         text = format!("{text}: {cause}");
     }
+    let text = text.split_once("error sending request: ").map_or(text.as_str(), |(_, cause)| cause);
     text.chars().map(|it| if it.is_control() { ' ' } else { it }).take(600).collect()
 }

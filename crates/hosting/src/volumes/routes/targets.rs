@@ -64,6 +64,12 @@ pub(super) async fn set(
     let entry =
         entry.with(before.map(|it| serde_json::json!(it.view())), Some(serde_json::json!(target.view())));
     context.store.put_record(target.clone(), Vec::new(), Some(entry), clock::now()).await?;
+    // The target works again, so its uploads need not wait out their backoff.
+    let waiting: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    for backup in waiting.iter().filter(|it| it.target == name) {
+        let retry = |it: &mut BackupRecord| std::mem::take(&mut it.retry_at) != 0;
+        context.store.change_record(&backup.id, None, retry).await?;
+    }
     Ok(Json(target.view()))
 }
 

@@ -43,7 +43,8 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
 
 async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
     let TargetsSet { name, location, access_key_id, endpoint, region, endpoint_ca, .. } = args;
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
+    let text =
+        |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned();
     let ca_pem =
         endpoint_ca.map(|path| read_secret("the CA certificate", Some(&path)).map(text)).transpose()?;
     let secret_access_key = text(read_secret("the secret access key", None)?);
