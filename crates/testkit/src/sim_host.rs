@@ -111,7 +111,7 @@ pub struct Seen {
     pub items: Vec<ItemResult>,
     /// Blocks that networks of others have: it makes no network with one of them.
     pub taken: Vec<TakenBlock>,
-    /// Whether it says which those are.
+    /// Whether it lists them when it refuses a network.
     pub tells_taken: bool,
     /// Volumes that it has and that no state of now lists.
     pub left_volumes: Vec<LeftVolume>,
@@ -312,6 +312,7 @@ impl SimHost {
                 false => removed.push(there.replica_id.clone()),
             }
         }
+        let blocks = (seen.tells_taken && !refused.is_empty()).then(|| seen.taken.clone());
         let items: Vec<ItemResult> = seen.items.iter().cloned().chain(refused).collect();
         let applied = StateApplied {
             epoch: state.epoch.clone(),
@@ -323,7 +324,7 @@ impl SimHost {
             replicas: replicas_said,
             removed,
             net_selftest: None,
-            blocks: seen.tells_taken.then(|| seen.taken.clone()),
+            blocks,
             left_volumes: Some(seen.left(&state)),
             duration_ms: 1,
         };
