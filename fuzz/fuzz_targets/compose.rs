@@ -9,6 +9,9 @@ use model::service::ServiceSpec;
 
 fuzz_target!(|texts: (&str, &str)| {
     let (first, second) = texts;
+    if let Ok(ignore) = compose::dockerignore::Ignore::parse(first) {
+        let _ = (ignore.excludes(second.as_ref()), ignore.may_keep_below(second.as_ref()));
+    }
     let env = BTreeMap::from([("A".to_owned(), "a$b".to_owned()), ("EMPTY".to_owned(), String::new())]);
     let env_files = BTreeMap::from([("a.env".to_owned(), second.to_owned())]);
     let files = [SourceFile { name: "a", text: first }, SourceFile { name: "b", text: second }];

@@ -61,11 +61,11 @@ def test_req_1_req_2_one_deploy_builds_through_a_cut_link_migrates_and_serves_fr
     plane.files("app", APP, FILES).with_name("page.txt").chmod(0o2751)
     deploy = plane.deploying("app", APP)
     deploy.line("line-41", 120)
-    cluster.lab.wire.partition(h1)
+    cluster.lab.wire.partition(h1.number)
     end_sleep(h1)
     plane.until_host("h1", "offline", 90)
     equal(plane.table("builds", "list")[0]["state"], "running", "the build of the host that is cut off")
-    cluster.lab.wire.heal(h1)
+    cluster.lab.wire.heal(h1.number)
     deploy.line("of app is done", 240)
 
     build = plane.table("builds", "list")[0]

@@ -189,6 +189,9 @@ impl Client {
             .http1_only()
             .connect_timeout(Duration::from_secs(10))
             .redirect(reqwest::redirect::Policy::none());
+        // The default would reset an exec session or tunnel whose remote end does not read for 30 seconds.
+        #[cfg(target_os = "linux")]
+        let builder = builder.tcp_user_timeout(None);
         let builder = match trust.tls().map_err(|e| unreachable(base, &e))? {
             Some(tls) => builder.tls_backend_preconfigured(tls),
             None => builder,

@@ -25,7 +25,7 @@ fn main() -> ExitCode {
     // Several parts of the program could bring a provider of their own: the choice is made here.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     complete::answer();
-    let cli = Cli::read();
+    let cli = cli::supervisor::parse_alone().unwrap_or_else(Cli::read);
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

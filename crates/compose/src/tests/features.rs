@@ -55,7 +55,8 @@ fn a_service_with_an_image_alone_has_the_defaults() {
             file,
             line: 2,
             allow_host_paths: false,
-            explicit_order: false
+            explicit_order: false,
+            build: None,
         }
     );
 }

@@ -69,7 +69,7 @@ async fn no_write_ignores_if_match() {
                 usize::from(parameters.is_some_and(|all| all.iter().any(|one| one["name"] == "if-match")));
         }
     }
-    assert_eq!(compared, 13, "every operation that compares versions says so in the document");
+    assert_eq!(compared, 14, "every operation that compares versions says so in the document");
     world.stop().await;
 }
 
