@@ -18,7 +18,7 @@ const CHOSEN = [
   ['services', 'light', 1280, 640], ['service', 'light', 1280, 1000], ['service-deploy', 'light', 1280, 720], ['service-logs', 'dark', 1280, 720],
   ['package', 'light', 1280, 680], ['certificates', 'light', 1280, 840], ['domains', 'light', 1280, 740], ['mesh', 'light', 1280, 680],
   ['activity', 'light', 1280, 800], ['settings', 'light', 1280, 800], ['host-add', 'light', 1280, 720],
-  ['agent', 'light', 1280, 720], ['work-jobs', 'light', 1280, 680], ['work-volumes', 'light', 1280, 800],
+  ['agent', 'light', 1280, 720], ['work-jobs', 'light', 1280, 680], ['work-volumes', 'light', 1280, 460],
 ];
 
 /** Runs `use` on a sandbox with the sample data. */
