@@ -155,6 +155,8 @@ const live = [
     await signIn(page, server);
     await summary(page, 'No agents yet');
     await page.getByText('Waiting for an agent.').waitFor();
+    await page.getByRole('region', { name: 'install command' }).waitFor();
+    await page.getByRole('tab', { name: 'Upstream supervisor' }).click();
     await page.getByText(`endpoint: ${server.server.opamp.replace('http', 'ws')}`).waitFor();
     await scan(page, 'the empty list');
     await page.getByText('live', { exact: true }).waitFor();
