@@ -75,7 +75,7 @@ async function followsLogs(page, { machine }) {
 /** A shell in a real replica, under the content security policy: input, colours, the terminal's size and the exit code. */
 async function opensShell(page) {
   await page.getByRole('link', { name: 'Terminal', exact: true }).click();
-  await page.getByLabel('Replica').selectOption({ index: 2 });
+  await page.getByLabel('Replica').selectOption('2');
   await page.getByRole('button', { name: 'Open shell' }).click();
   await summary(page, 'Connected to web-2 on');
   const rows = page.locator('.xterm-rows');

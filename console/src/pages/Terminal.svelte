@@ -26,7 +26,7 @@
   let request = $state.raw<ExecRequest | null>(null);
   let event = $state.raw<ExecEvent | null>(null);
   const name = $derived(`${project}/${service}`);
-  const running = $derived(watched.value?.replicas.filter(({ state }) => ['healthy', 'running', 'unhealthy', 'starting'].includes(state)) ?? []);
+  const running = $derived(watched.value?.replicas.filter(({ state }) => ['healthy', 'running', 'unhealthy', 'starting'].includes(state)).sort((a, b) => a.number - b.number) ?? []);
   const active = $derived(request !== null && (event === null || event.type === 'opened'));
   const port = $derived(/(\d+)\D*$/.exec(watched.value?.ports[0] ?? '')?.[1] ?? 'PORT');
   const summary = $derived.by(() => {
