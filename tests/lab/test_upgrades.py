@@ -114,7 +114,7 @@ def upgrades_in_waves(fleet):
     equal([(it["state"], it["wave"], it["reason"]) for it in hosts], [("upgraded", 1, None), ("upgraded", 2, None)], "the hosts")
     check(all(fleet.runs(host, new) for host in fleet.hosts), "the new agent does not run everywhere")
     actions = {it["action"] for it in plane.api("GET", f"/api/v1/audit?object=host-upgrade/{number}")["items"]}
-    equal(actions, {"host_upgrade.start", "host_upgrade.end"}, "the audit entries")
+    equal(actions, {"host-upgrade.start", "host-upgrade.end"}, "the audit entries")
     if FULL:
         code, err, hosts = fleet.upgrade("new", "h2")
         equal((code, [it["state"] for it in hosts]), (0, ["unchanged"]), f"a second run ({err})")

@@ -63,8 +63,8 @@ const DONE: Record<string, string> = {
   'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported',
   'backup-schedule.set': 'scheduled backups of', 'backup-schedule.delete': 'removed the backup schedule of', 'backup-target.set': 'set', 'backup-target.delete': 'removed',
   'restore.start': 'started a restore in', 'restore.switch': 'switched to restored volumes in', 'restore.fail': 'recorded a failed restore in',
-  'agent_binary.upload': 'uploaded', 'host_upgrade.start': 'started', 'host_upgrade.cancel': 'cancelled', 'host_upgrade.end': 'finished',
-  'service.exec': 'ran a command in', 'service.port_forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
+  'agent-binary.upload': 'uploaded', 'host-upgrade.start': 'started', 'host-upgrade.cancel': 'cancelled', 'host-upgrade.end': 'finished',
+  'service.exec': 'ran a command in', 'service.port-forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
 };
 
 /** What a filter can be, with the words that it is known by. */

@@ -61,7 +61,10 @@ impl Images {
     pub(crate) fn note(&self, state: &DesiredState, now_ms: u64) {
         let mut list = self.lock();
         let before = list.used.len();
-        let running = state.replicas.iter().filter(|spec| matches!(spec.desired, DesiredRun::Running | DesiredRun::Job));
+        let running = state
+            .replicas
+            .iter()
+            .filter(|spec| matches!(spec.desired, DesiredRun::Running | DesiredRun::Job));
         for (spec, image) in running.flat_map(|spec| names(&spec.image).map(|name| (spec, name))) {
             let same = |used: &&Used| used.image == image && used.release_id == spec.release_id;
             if !list.pulled.contains(&image) || list.used.iter().any(|used| same(&used)) {

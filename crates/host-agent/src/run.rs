@@ -194,20 +194,28 @@ impl Start {
             tokio::spawn(telemetry.run()),
             tokio::spawn(domains.run()),
         ];
-        let mut link = tokio::spawn(link.run(link_inbox));
-        tokio::select! {
-            () = shutdown => {
-                handle.tell(ToLink::Stop("the agent was stopped".to_owned()));
-                let _ = tokio::time::timeout(LEAVE_WITHIN, &mut link).await;
-            }
-            _ = &mut link => {}
-        }
-        link.abort();
+        run_link(tokio::spawn(link.run(link_inbox)), &handle, shutdown).await;
         for task in others {
             task.abort();
         }
         status.remove();
     }
+}
+
+/// Waits for the link to end. On shutdown, it gets a moment to close the connection.
+async fn run_link<T>(
+    mut link: tokio::task::JoinHandle<T>,
+    handle: &LinkHandle,
+    shutdown: impl Future<Output = ()>,
+) {
+    tokio::select! {
+        () = shutdown => {
+            handle.tell(ToLink::Stop("the agent was stopped".to_owned()));
+            let _ = tokio::time::timeout(LEAVE_WITHIN, &mut link).await;
+        }
+        _ = &mut link => {}
+    }
+    link.abort();
 }
 
 /// Makes the folders, and holds the lock: two agents would fight over the same containers.

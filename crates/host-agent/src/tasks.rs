@@ -42,7 +42,12 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn new(options: &Arc<Options>, logs: &crate::logs::Parts) -> Self {
-        Self { options: options.clone(), engine: logs.engine.clone(), seen: logs.seen.clone(), link: logs.link.clone() }
+        Self {
+            options: options.clone(),
+            engine: logs.engine.clone(),
+            seen: logs.seen.clone(),
+            link: logs.link.clone(),
+        }
     }
 }
 
@@ -152,7 +157,8 @@ fn open(host: &Host, directory: &Path, timeout_ms: u64, cancel: CancellationToke
         }
         io::Result::Ok((marker.metadata()?.modified()?, Log::open(directory)?))
     };
-    let (started, log) = begin().map_err(|error| Outcome::failed(format!("{}: {error}", directory.display())))?;
+    let (started, log) =
+        begin().map_err(|error| Outcome::failed(format!("{}: {error}", directory.display())))?;
     let timeout = Duration::from_millis(timeout_ms);
     Ok(Task { host: host.clone(), directory: directory.to_owned(), log, resumed, cancel, started, timeout })
 }
@@ -198,7 +204,11 @@ async fn send(
             }
             (None, Some(outcome)) => {
                 let result = TaskResult { id, log_size: offset, outcome };
-                return link.send(if is_build { ToServer::BuildResult(result) } else { ToServer::JobResult(result) });
+                return link.send(if is_build {
+                    ToServer::BuildResult(result)
+                } else {
+                    ToServer::JobResult(result)
+                });
             }
             (None, None) => {}
         }

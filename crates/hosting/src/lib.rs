@@ -74,12 +74,25 @@ impl Runtime {
     ) -> Result<Self, StoreError> {
         let live = Arc::new(live::LiveHosts::load(&store, timers).await?);
         let services = Services::load(store, sealer, hub, live, ranges).await?;
-        Ok(Self { services, blobs, uploads: Arc::default(), backups: Arc::new(volumes::Backups::open(data_dir)), agents: Arc::new(Agents::new(data_dir, ranges.networks)) })
+        Ok(Self {
+            services,
+            blobs,
+            uploads: Arc::default(),
+            backups: Arc::new(volumes::Backups::open(data_dir)),
+            agents: Arc::new(Agents::new(data_dir, ranges.networks)),
+        })
     }
 
     /// The state for the routes of [`api()`] and [`host_endpoint`].
     pub fn context(&self, base: server_base::Context) -> Context {
-        Context { base, blobs: self.blobs.clone(), uploads: self.uploads.clone(), backups: self.backups.clone(), services: self.services.clone(), agents: self.agents.clone() }
+        Context {
+            base,
+            blobs: self.blobs.clone(),
+            uploads: self.uploads.clone(),
+            backups: self.backups.clone(),
+            services: self.services.clone(),
+            agents: self.agents.clone(),
+        }
     }
 
     /// Starts the background tasks.

@@ -79,7 +79,7 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
     if ended || upgrade.plan != before {
         let end = ended.then(|| {
             let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled) });
-            AuditEntry::of_system(now, "host_upgrade.end", format!("host-upgrade/{}", upgrade.id))
+            AuditEntry::of_system(now, "host-upgrade.end", format!("host-upgrade/{}", upgrade.id))
                 .with(None, Some(detail))
         });
         context.store.update_upgrade(upgrade.id, upgrade.plan, end).await?;

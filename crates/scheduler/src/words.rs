@@ -33,7 +33,8 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
         lines.push("depends_on".to_owned());
     }
     sets("job", before.jobs.keys(), after.jobs.keys(), &mut lines);
-    let changed = after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|was| was != *job));
+    let changed =
+        after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|was| was != *job));
     lines.extend(changed.map(|(name, _)| format!("options of job {name}")));
     shared(&before.shared, &after.shared, &mut lines);
     lines

@@ -114,8 +114,11 @@ impl Store {
 /// Backups and garbage collection both rely on this query, so every table that refers to file blobs belongs in it.
 /// Each comes with its first schema, because a backup may read an older database.
 pub(crate) fn file_blobs(conn: &Connection, schema: u32) -> Result<BTreeSet<String>, StoreError> {
-    const SOURCES: &[(u32, &str)] =
-        &[(9, "SELECT sha256 FROM package_file"), (16, "SELECT sha256 FROM agent_binary"), (15, "SELECT substr(digest, 8) FROM registry_blob")];
+    const SOURCES: &[(u32, &str)] = &[
+        (9, "SELECT sha256 FROM package_file"),
+        (16, "SELECT sha256 FROM agent_binary"),
+        (15, "SELECT substr(digest, 8) FROM registry_blob"),
+    ];
     let mut all = BTreeSet::new();
     for (_, sql) in SOURCES.iter().filter(|(first, _)| schema >= *first) {
         for sha256 in conn.prepare(sql)?.query_map([], |row| row.get(0))? {

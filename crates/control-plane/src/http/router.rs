@@ -75,7 +75,9 @@ async fn method_not_allowed() -> ApiError {
 
 async fn in_time(request: Request, next: Next) -> Response {
     // A file upload takes as long as it needs; the blob store ends one that stalls.
-    if request.method() == axum::http::Method::PUT && ["/packages/", "/agent-binaries/"].iter().any(|it| request.uri().path().starts_with(it)) {
+    if request.method() == axum::http::Method::PUT
+        && ["/packages/", "/agent-binaries/"].iter().any(|it| request.uri().path().starts_with(it))
+    {
         return next.run(request).await;
     }
     match tokio::time::timeout(TIMEOUT, next.run(request)).await {

@@ -232,7 +232,12 @@ fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/restores", Operator, json!({})),
         ("GET", "/restores/{id}", Viewer, none.clone()),
         ("GET", "/backup-targets", Viewer, none.clone()),
-        ("PUT", "/backup-targets/{name}", Admin, json!({ "location": "", "access_key_id": "", "secret_access_key": "" })),
+        (
+            "PUT",
+            "/backup-targets/{name}",
+            Admin,
+            json!({ "location": "", "access_key_id": "", "secret_access_key": "" }),
+        ),
         ("DELETE", "/backup-targets/{name}", Admin, none.clone()),
         ("POST", "/backup-key/export", Admin, none),
     ]

@@ -48,12 +48,19 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     let api = Api::of(&world).await;
     let (joined, other) = (api.join(&Machine::named("h1")).await, api.join(&Machine::named("h2")).await);
     let (status, refused) = api.call("POST", "/projects/shop/builds", request(GIT, &[])).await;
-    assert!(status == StatusCode::CONFLICT && refused.to_string().contains("host h1 cannot build"), "{refused}");
+    assert!(
+        status == StatusCode::CONFLICT && refused.to_string().contains("host h1 cannot build"),
+        "{refused}"
+    );
     let mut host = connect(&world, "h1", &joined, None).await;
-    let start = async || Some(api.call("POST", "/projects/shop/builds", request(GIT, &[])).await).filter(|it| it.0.is_success());
+    let start = async || {
+        Some(api.call("POST", "/projects/shop/builds", request(GIT, &[])).await)
+            .filter(|it| it.0.is_success())
+    };
     found("a builder", start).await;
     let Build { id, log_offset: 0, .. } = next_build(&mut host).await else { panic!("the log begins at 0") };
-    let log = |offset, text: &str| ToServer::BuildLog(TaskLog { id: id.clone(), offset, text: text.to_owned() });
+    let log =
+        |offset, text: &str| ToServer::BuildLog(TaskLog { id: id.clone(), offset, text: text.to_owned() });
     let result = |log_size, outcome| ToServer::BuildResult(TaskResult { id: id.clone(), log_size, outcome });
     let (status, early) = api.call("POST", "/projects/shop/deployments", request(GIT, &[id.as_str()])).await;
     assert!(status == StatusCode::CONFLICT && early.to_string().contains("not built"), "{early}");

@@ -102,7 +102,15 @@ impl Engine {
             .and_then(|oldest| ApiVersion::settle(oldest, newest.parse()?))
             .map_err(|text| Trouble { text, kind: TroubleKind::Refused })?;
         let docker = docker.with_request_modifier(move |request| url_safe_auth(versioned(request, api)));
-        Ok(Self { docker, api, options, registry: None, images: Mutex::default(), started: Mutex::default(), held: Mutex::default() })
+        Ok(Self {
+            docker,
+            api,
+            options,
+            registry: None,
+            images: Mutex::default(),
+            started: Mutex::default(),
+            held: Mutex::default(),
+        })
     }
 
     /// Asks the engine about itself.

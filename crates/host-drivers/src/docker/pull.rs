@@ -97,7 +97,8 @@ impl Engine {
             platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
-        let credentials = credentials(&self.with_own_credential(registry, &reference.registry)?, &reference.registry);
+        let credentials =
+            credentials(&self.with_own_credential(registry, &reference.registry)?, &reference.registry);
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));
         let all = async {
             loop {

@@ -123,7 +123,15 @@ impl Wish {
             return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", large.name)));
         }
         let source = body.files.iter().map(|file| file.text.as_str()).collect::<Vec<_>>().join("\n---\n");
-        Ok(Self { compose, contents, stored, source, message: body.message.clone(), force: body.force, refusal })
+        Ok(Self {
+            compose,
+            contents,
+            stored,
+            source,
+            message: body.message.clone(),
+            force: body.force,
+            refusal,
+        })
     }
 }
 

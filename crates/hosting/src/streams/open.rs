@@ -161,7 +161,7 @@ fn order(request: &StreamRequest, replica: &Replica) -> Option<(&'static str, se
         }
         StreamRequest::Tcp(tcp) if !tcp.dry_run => {
             let open = TcpOpen { stream_id, replica_id, port: tcp.port };
-            Some(("service.port_forward", json!({ "port": tcp.port }), ToAgent::TcpOpen(open)))
+            Some(("service.port-forward", json!({ "port": tcp.port }), ToAgent::TcpOpen(open)))
         }
         _ => None,
     }

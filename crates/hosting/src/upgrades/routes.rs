@@ -48,7 +48,7 @@ async fn upload(
             format!("checksum mismatch: the body has SHA-256 {}", upload.sha256),
         ));
     }
-    let (size, entry) = (upload.size, caller.entry("agent_binary.upload", format!("agent-binary/{sha256}")));
+    let (size, entry) = (upload.size, caller.entry("agent-binary.upload", format!("agent-binary/{sha256}")));
     let _guard = context.blobs.commit(upload).await?;
     context.store.put_agent_binary(sha256, size, entry).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -98,7 +98,7 @@ async fn start(
         plan.hosts.iter().filter(|it| it.state == HostState::Pending).map(|it| &it.name).collect();
     let hashes: Vec<_> = plan.binaries.iter().map(|it| &it.sha256).collect();
     let entry =
-        caller.entry("host_upgrade.start", "").with(None, Some(json!({ "hosts": names, "sha256": hashes })));
+        caller.entry("host-upgrade.start", "").with(None, Some(json!({ "hosts": names, "sha256": hashes })));
     let mut upgrade = Upgrade {
         id: 0,
         plan,
@@ -221,7 +221,7 @@ async fn cancel(
 ) -> Result<Json<HostUpgrade>, ApiError> {
     caller.require(Role::Admin)?;
     let upgrade = find(&context, &id).await?;
-    let entry = caller.entry("host_upgrade.cancel", format!("host-upgrade/{}", upgrade.id));
+    let entry = caller.entry("host-upgrade.cancel", format!("host-upgrade/{}", upgrade.id));
     match context.store.cancel_upgrade(upgrade.id, entry).await? {
         true => Ok(Json(shown(upgrade))),
         false => Err(ApiError::conflict(format!("upgrade {} has already ended", upgrade.id))),

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId};
 
-use super::{Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service, VolumePlace};
+use super::{
+    Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service, VolumePlace,
+};
 
 /// A project with all that belongs to it: what decisions look at, and what the database reads in one go.
 #[derive(Debug, Clone)]

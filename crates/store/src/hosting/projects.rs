@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use model::hosting::{
-    Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer, NetworkPlace, Phase,
-    Project, ProjectWorld, Release, Replica, Service, VolumePlace,
+    Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer,
+    NetworkPlace, Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace,
 };
 use model::service::{NetworkSpec, ServiceSpec, Shared};
 use rusqlite::{Connection, Row};

@@ -63,7 +63,12 @@ impl<W: Write> Packer<W> {
     fn entry(&mut self, path: &Path, name: &Path) -> io::Result<()> {
         let listed = path.symlink_metadata()?;
         if listed.is_symlink() {
-            return self.tar.append_link(&mut header(&listed), name, path.read_link()?);
+            let (mut header, target) = (header(&listed), path.read_link()?);
+            // `append_link` normalises a target that fits into the header, and keeps a longer one as it is.
+            return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
+                Ok(()) => self.tar.append_data(&mut header, name, io::empty()),
+                Err(_) => self.tar.append_link(&mut header, name, target),
+            };
         } else if listed.file_type().is_fifo() {
             return self.tar.append_data(&mut header(&listed), name, io::empty());
         } else if !listed.is_dir() && !listed.is_file() {

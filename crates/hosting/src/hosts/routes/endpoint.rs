@@ -82,10 +82,7 @@ pub(super) async fn join(
                     listen_port: host_proto::mesh::PORT,
                     mtu_max: 1420,
                 },
-                registry: RegistryAddress {
-                    address: Some(crate::registry::address(&context).to_owned()),
-                    ca_pem: context.about.authority_pem.clone(),
-                },
+                registry: registry(&context),
                 connect_url: connect_url(&context.about.public_url),
                 trust_anchors: anchors(&context),
             };
@@ -111,6 +108,11 @@ pub(super) async fn join(
             Ok(refused(JoinError::SubnetExhausted, &text, None, None))
         }
     }
+}
+
+fn registry(context: &Context) -> RegistryAddress {
+    let address = Some(crate::registry::address(context).to_owned());
+    RegistryAddress { address, ca_pem: context.about.authority_pem.clone() }
 }
 
 fn wanted(context: &Context, request: &JoinRequest, host_token: &str) -> Result<JoinAttempt, ApiError> {

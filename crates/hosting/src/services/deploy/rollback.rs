@@ -199,7 +199,11 @@ impl Services {
         Ok(())
     }
 
-    pub(crate) async fn find(&self, project: &str, service: &str) -> Result<(ProjectWorld, Service), DeployError> {
+    pub(crate) async fn find(
+        &self,
+        project: &str,
+        service: &str,
+    ) -> Result<(ProjectWorld, Service), DeployError> {
         let world = self.store.project(project).await?.ok_or_else(|| no_service(project, service))?;
         let found = world.service(service).cloned().ok_or_else(|| no_service(project, service))?;
         Ok((world, found))

@@ -95,7 +95,8 @@ pub(super) async fn deploy(
     let name = project_name(&name)?;
     let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
     if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
-        let text = format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
+        let text =
+            format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
         return Err(ApiError::conflict(text));
     }
     let entry = caller.entry("project.deploy", format!("project/{name}"));
