@@ -47,7 +47,8 @@ impl<W: Write> Packer<W> {
         self.tar.append_data(&mut header(&directory.metadata()?), name, io::empty())?;
         for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {
             let entry = entry?;
-            let name = name.join(entry.file_name());
+            // The tar crate drops `./` from short names only, and GNU tar then misses a long name's parent.
+            let name = name.strip_prefix(".").unwrap_or(name).join(entry.file_name());
             match self.entry(&entry.path(), &name) {
                 // Deleted since it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
