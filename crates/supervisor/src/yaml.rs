@@ -98,7 +98,13 @@ fn write_scalar(text: &mut String, scalar: &Scalar) {
     let is_word = scalar.text.chars().all(|c| c.is_ascii_alphanumeric() || "_./+-".contains(c));
     let is_name = is_word && is_string && scalar.text.starts_with(|c: char| c.is_ascii_alphabetic());
     // Go reads more spellings of numbers and dates than we do, so an unquoted word stays unquoted.
-    let keeps_type = !scalar.is_text && is_word && scalar.text.contains(|c: char| c.is_ascii_alphanumeric());
+    // A unit such as that of `1s` has a letter that occurs in no number or date, so quotes make no difference.
+    let has_unit = scalar.text.starts_with(|c: char| c.is_ascii_digit())
+        && scalar
+            .text
+            .contains(|c: char| c.is_ascii_alphabetic() && !"abcdefotxz".contains(c.to_ascii_lowercase()));
+    let has_alphanumeric = scalar.text.contains(|c: char| c.is_ascii_alphanumeric());
+    let keeps_type = !scalar.is_text && is_word && has_alphanumeric && !has_unit;
     if is_name || keeps_type {
         return text.push_str(&scalar.text);
     }
