@@ -71,6 +71,8 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
 #[tokio::test]
 async fn a_torn_log_loses_whole_batches_and_only_from_its_end() {
     let directory = tempfile::tempdir().unwrap();
+    // Migrates first, so that the log holds only the child's writes, however large the schema is.
+    open(directory.path()).close();
     let (mut child, _) = child(directory.path(), 12);
     child.kill().unwrap();
     child.wait().unwrap();
