@@ -73,7 +73,10 @@ async fn a_torn_log_loses_whole_batches_and_only_from_its_end() {
     let directory = tempfile::tempdir().unwrap();
     // Migrates first, so that the log holds only the child's writes, however large the schema is.
     open(directory.path()).close();
-    let (mut child, _) = child(directory.path(), 12);
+    let database = rusqlite::Connection::open(directory.path().join("muster.db")).unwrap();
+    database.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
+    drop(database);
+    let (mut child, _) = child(directory.path(), 30);
     child.kill().unwrap();
     child.wait().unwrap();
     let log = std::fs::read(directory.path().join("muster.db-wal")).unwrap();
