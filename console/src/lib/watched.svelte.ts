@@ -10,6 +10,7 @@ export class Watched<T> {
   readonly #read: () => Promise<T>;
   readonly #paced: Paced;
   readonly #live: Live;
+  #left = false;
 
   constructor(read: () => Promise<T>, { gapMs = 500, repeatMs = 30_000, from = live }: { gapMs?: number; repeatMs?: number; from?: Live } = {}) {
     this.#read = read;
@@ -19,6 +20,7 @@ export class Watched<T> {
 
   /** Reads at once, then on hints about the topics; a topic with an id only on hints about that one. */
   follow(...topics: (Topic | [Topic, string])[]): () => void {
+    this.#left = false;
     this.#paced.soon();
     const leave = topics.map((wanted) => {
       const [topic, id] = typeof wanted === 'string' ? [wanted, null] : wanted;
@@ -27,13 +29,15 @@ export class Watched<T> {
       }, topic);
     });
     return () => {
+      this.#left = true;
       for (const one of leave) one();
       this.#paced.end();
     };
   }
 
+  /** Does nothing once the page is left: a late answer must not start polling again. */
   soon(): void {
-    this.#paced.soon();
+    if (!this.#left) this.#paced.soon();
   }
 
   async now(): Promise<void> {

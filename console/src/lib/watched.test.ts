@@ -25,3 +25,18 @@ test('a hint about another thing is not followed, one about this is; an error ke
   leave();
   expect(heard.size).toBe(0);
 });
+
+test('a refresh that is requested after leaving does not restart polling', async () => {
+  vi.useFakeTimers();
+  const read = vi.fn(() => Promise.resolve(1));
+  const watched = new Watched(read);
+  watched.follow()();
+  watched.soon();
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect(read).not.toHaveBeenCalled();
+  const leave = watched.follow();
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(read).toHaveBeenCalledOnce();
+  leave();
+  vi.useRealTimers();
+});
