@@ -83,6 +83,8 @@ bench: ## measure what agents and hosts cost, beside a stateless server on opamp
 	@[[ "$(ARGS)" == *--only* ]] || { \
 	  echo && $(TARGET)/release/muster bench packages $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000); \
+	  echo && $(TARGET)/release/muster bench cluster $(filter --quick,$(ARGS)); \
+	  echo && $(TARGET)/release/muster bench list $(filter --quick,$(ARGS)); \
 	  echo && interop/build go && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_supervisor.py $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster tests/lab/bench $(filter --quick,$(ARGS)); }

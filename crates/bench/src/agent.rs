@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 
 use super::{
     answer::{self, Wrong},
-    message::{Kind, Repeated, Voice},
+    message::{Kind, Profile, Repeated, Voice},
     stream::{Inbox, Stream},
     target::Target,
 };
@@ -52,8 +52,42 @@ impl Agent {
     /// Sends the full first report and waits for its answer.
     pub(super) async fn report(&mut self, target: &Target) -> anyhow::Result<()> {
         let message = self.voice.report();
+        self.exchange(target, &message).await
+    }
+
+    /// Connects over WebSocket as an existing agent, and reports in full.
+    pub(super) async fn reconnect(target: &Target, voice: &mut Voice) -> anyhow::Result<Self> {
+        let (stream, transport) = (target.connect().await?, Transport::WebSocket);
+        let mut agent = Self { stream, inbox: Inbox::default(), voice: voice.clone(), transport };
+        agent.upgrade(target).await?;
+        let message = voice.report();
+        agent.voice = voice.clone();
+        agent.exchange(target, &message).await?;
+        Ok(agent)
+    }
+
+    /// Drops the connection and keeps the identity.
+    pub(super) fn into_voice(self) -> Voice {
+        self.voice
+    }
+
+    /// Enrols another agent over this HTTP connection, and disconnects it.
+    pub(super) async fn visit(
+        &mut self,
+        target: &Target,
+        profile: Profile,
+        random: &mut fastrand::Rng,
+    ) -> anyhow::Result<()> {
+        self.voice = Voice::new(random);
+        for message in self.voice.visit(profile) {
+            self.exchange(target, &message).await?;
+        }
+        Ok(())
+    }
+
+    async fn exchange(&mut self, target: &Target, message: &[u8]) -> anyhow::Result<()> {
         let mut bytes = head(self.transport, target, message.len());
-        bytes.extend_from_slice(&message);
+        bytes.extend_from_slice(message);
         self.stream.send(&bytes).await?;
         self.answer().await
     }

@@ -38,6 +38,9 @@ pub(super) struct CompareArgs {
     quick: bool,
 }
 
+/// Agents in the closed loops and in `push`.
+const CONNECTIONS: usize = 1_000;
+
 /// One load in a comparison.
 struct Step {
     mode: Mode,
@@ -58,7 +61,8 @@ impl Step {
             (mode, true) => (mode.agents().min(32), 1, 30),
             (Mode::Fleet, false) => (mode.agents(), 60, 30),
             (Mode::Idle, false) => (4_000, 1, 30),
-            (mode, false) => (mode.agents(), 3, 30),
+            (Mode::Joins | Mode::Ramp | Mode::Inventory, false) => (mode.agents(), 3, 30),
+            (_, false) => (CONNECTIONS, 3, 30),
         };
         Self {
             mode,
@@ -158,10 +162,10 @@ fn one_round(
             found.push((mode, ours, Some(yardstick)));
         }
     }
-    if wanted(&Mode::Push) {
-        let (ours, yardstick) =
-            (Server::muster(program, false)?, Server::pushing_yardstick(&args.yardstick)?);
-        let step = Step::of(Mode::Push, args.quick);
+    for mode in [Mode::Ramp, Mode::Push].into_iter().filter(wanted) {
+        let baseline = if mode == Mode::Push { Server::pushing_yardstick } else { Server::yardstick };
+        let (ours, yardstick) = (Server::muster(program, false)?, baseline(&args.yardstick)?);
+        let step = Step::of(mode, args.quick);
         let (ours, yardstick) = match swapped {
             false => (step.run(&ours)?, step.run(&yardstick)?),
             true => {
@@ -169,8 +173,8 @@ fn one_round(
                 (step.run(&ours)?, yardstick)
             }
         };
-        report(Mode::Push, &ours, Some(&yardstick));
-        found.push((Mode::Push, ours, Some(yardstick)));
+        report(mode, &ours, Some(&yardstick));
+        found.push((mode, ours, Some(yardstick)));
     }
     if wanted(&Mode::Fleet) {
         let (ours, yardstick) = (Server::muster(program, false)?, Server::yardstick(&args.yardstick)?);
@@ -203,7 +207,7 @@ fn report(mode: Mode, ours: &Figures, yardstick: Option<&Figures>) {
     }
 }
 
-fn progress(text: &str) {
+pub(super) fn progress(text: &str) {
     // A closed standard error is no reason to stop measuring.
     let _ = writeln!(std::io::stderr(), "{text}");
 }

@@ -7,16 +7,20 @@
 mod agent;
 mod answer;
 mod api;
+mod cluster;
 mod commits;
 mod compare;
 mod engine;
+mod generator;
 mod hosts;
 mod inventory;
 mod limits;
+mod list;
 mod load;
 mod measure;
 mod message;
 mod packages;
+mod postgres;
 mod process;
 mod push;
 mod rollout;
@@ -52,6 +56,10 @@ enum Command {
     Packages(packages::PackagesArgs),
     /// Roll out a revision that fails late, and measure how far it gets and how fast it is rolled back
     Rollout(rollout::RolloutArgs),
+    /// Kill servers of a cluster on PostgreSQL, and measure how fast another leads and agents reconnect
+    Cluster(cluster::ClusterArgs),
+    /// Measure the latency of filtered lists over a million stored agents, on SQLite and PostgreSQL
+    List(list::ListArgs),
     /// Start a server with simulated hosts and measure its resource usage per host
     Hosts(hosts::HostsArgs),
     /// Measure an idle host agent's resource usage with replicas on the local container engine
@@ -61,6 +69,9 @@ enum Command {
     /// Execute a command that terminates when the benchmark exits
     #[command(hide = true)]
     Held(process::HeldArgs),
+    /// Keep agents connected for the cluster benchmark
+    #[command(hide = true)]
+    Generator(generator::GeneratorArgs),
 }
 
 /// One kind of load.
@@ -92,8 +103,8 @@ struct LoadArgs {
     /// Start the server with TLS
     #[arg(long, conflicts_with = "url")]
     tls: bool,
-    /// Number of concurrent agents [default: idle 5000, fleet 15000, push 8000, inventory 100000, joins 64, other modes
-    /// 256]
+    /// Number of concurrent agents [default: idle 5000, fleet and ramp 15000, push 8000, inventory 100000, joins 64,
+    /// other modes 256]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     agents: Option<u32>,
     /// Duration in seconds [default: 5, or 60 in fleet mode]
@@ -120,6 +131,9 @@ pub fn run(args: Args) -> anyhow::Result<()> {
         Command::Compare(args) => compare::run(args),
         Command::Packages(args) => packages::run(&args),
         Command::Rollout(args) => rollout::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
+        Command::List(args) => list::run(&args),
+        Command::Generator(args) => generator::run(&args),
         Command::Hosts(args) => hosts::run(&args),
         Command::Reconcile(args) => engine::reconcile(&args),
         Command::Start(args) => engine::start(&args),

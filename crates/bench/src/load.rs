@@ -23,7 +23,7 @@ use super::{
 /// An answer that takes longer counts as lost.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How many agents connect at the same time.
-const CONNECTING: usize = 64;
+pub(super) const CONNECTING: usize = 64;
 
 /// What has happened so far; shared by all agents of a run.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl Counts {
     }
 }
 
-async fn patient<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub(super) async fn patient<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     timeout(PATIENCE, work).await.context("timed out waiting for the server")?
 }
 

@@ -40,6 +40,8 @@ pub(super) enum Mode {
     Push,
     /// Measures API latency with 100,000 registered agents
     Inventory,
+    /// New agents connect, send a full report and stay connected; measures CPU time per join
+    Ramp,
 }
 
 impl Mode {
@@ -47,7 +49,7 @@ impl Mode {
     pub(super) fn agents(self) -> usize {
         match self {
             Self::Idle => 5_000,
-            Self::Fleet => 15_000,
+            Self::Fleet | Self::Ramp => 15_000,
             Self::Joins => 64,
             Self::Push => 8_000,
             Self::Inventory => 100_000,
@@ -140,6 +142,7 @@ pub(super) async fn run(plan: Plan) -> anyhow::Result<Figures> {
         Mode::Idle => plan.idle(&counts).await?,
         Mode::Fleet => plan.fleet(&counts).await?,
         Mode::Joins => plan.joins(&counts).await?,
+        Mode::Ramp => plan.ramp(&counts).await?,
         Mode::Push => plan.push(&counts).await?,
         Mode::Inventory => plan.inventory(&counts).await?,
         Mode::Status => plan.closed_loop(&counts, Transport::WebSocket, Kind::Status).await?,
@@ -158,7 +161,7 @@ impl Plan {
     /// 19 MiB) is given back by then, and what it takes once for all is there: neither is the price of an agent.
     async fn warm_up(&self) -> anyhow::Result<()> {
         const AGENTS: usize = 128;
-        if matches!(self.mode, Mode::Idle | Mode::Fleet) {
+        if matches!(self.mode, Mode::Idle | Mode::Fleet | Mode::Ramp) {
             self.rest().await?;
             for agent in load::bring_up(&self.target, Transport::WebSocket, AGENTS).await? {
                 agent.leave().await?;
@@ -213,6 +216,13 @@ impl Plan {
         let window = Window::open(self)?;
         load::joins(&self.target, self.agents, counts, self.ends(window.start)).await?;
         window.close(self, counts).await
+    }
+
+    async fn ramp(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+        let window = Window::open(self)?;
+        let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
+        let figures = window.close(self, counts).await?;
+        Ok(Figures { done: agents.len() as u64, resident: self.resident()?.map(|with| (0, with)), ..figures })
     }
 
     /// Pushes to all, as often as goes into the window. A push is over when every agent has answered and the server

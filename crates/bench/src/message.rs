@@ -3,8 +3,8 @@
 //! takes as little as possible of the machine that it shares with the server. Framing is not done here.
 
 use opamp_proto::wire::{
-    AgentCapabilities, AgentConfigFile, AgentConfigMap, AgentDescription, AgentToServer, AnyValue,
-    ComponentHealth, EffectiveConfig, KeyValue, Message, RemoteConfigStatus, RemoteConfigStatuses,
+    AgentCapabilities, AgentConfigFile, AgentConfigMap, AgentDescription, AgentDisconnect, AgentToServer,
+    AnyValue, ComponentHealth, EffectiveConfig, KeyValue, Message, RemoteConfigStatus, RemoteConfigStatuses,
     any_value::Value,
 };
 
@@ -31,6 +31,23 @@ pub(super) enum Kind {
     Status,
     /// Nothing but the uid, the sequence number and the capabilities.
     Heartbeat,
+}
+
+/// The attributes in which the agents of a large inventory differ.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Profile {
+    pub(super) team: u8,
+    pub(super) region: u8,
+    pub(super) production: bool,
+    pub(super) arm: bool,
+}
+
+impl Profile {
+    /// Independent and uniform: 50 teams, 12 regions, two environments and two architectures.
+    pub(super) fn of(number: u32) -> Self {
+        let mut random = fastrand::Rng::with_seed(number.into());
+        Self { team: random.u8(..50), region: random.u8(..12), production: random.bool(), arm: random.bool() }
+    }
 }
 
 /// One agent's identity and its place in its sequence of messages.
@@ -87,6 +104,25 @@ impl Voice {
         message.effective_config = Some(effective_config(&name, 1_900 + missing));
         self.sequence += 1;
         message.encode_to_vec()
+    }
+
+    /// A report of this profile without an effective configuration, and the disconnect that follows it.
+    pub(super) fn visit(&mut self, profile: Profile) -> [Vec<u8>; 2] {
+        let mut description = description(&hex::encode(&self.uid[10..]), &self.uid);
+        let own = [
+            text("team", format!("team-{}", profile.team)),
+            text("cloud.region", format!("region-{}", profile.region)),
+            text("deployment.environment.name", if profile.production { "production" } else { "staging" }),
+            text("host.arch", if profile.arm { "arm64" } else { "amd64" }),
+        ];
+        let attributes = &mut description.non_identifying_attributes;
+        attributes.retain(|common| own.iter().all(|own| own.key != common.key));
+        attributes.extend(own);
+        let report =
+            AgentToServer { agent_description: Some(description), health: Some(health()), ..self.envelope() };
+        self.sequence += 1;
+        let goodbye = AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() };
+        [report.encode_to_vec(), goodbye.encode_to_vec()]
     }
 
     /// A message to be sent many times, behind `head` (a frame's or a request's first bytes).

@@ -3,6 +3,7 @@
 
 use std::{
     fs::{self, File},
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -20,6 +21,8 @@ pub(super) struct Server {
     folder: PathBuf,
     /// Where agents connect.
     pub(super) opamp: String,
+    /// The URL of Muster's console.
+    pub(super) console: String,
     pub(super) token: Option<String>,
     pub(super) ca: Option<PathBuf>,
     /// URL and password of the API, if it has one.
@@ -38,27 +41,60 @@ struct Ready {
     ca_file: Option<PathBuf>,
 }
 
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_LIMIT: Duration = Duration::from_secs(60);
 
 impl Server {
     /// `muster server` on loopback, on ports that the kernel chooses.
     pub(super) fn muster(program: &Path, tls: bool) -> anyhow::Result<Self> {
+        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let server = Self::launch(program, [any; 2], |command| {
+            command.args((!tls).then_some("--insecure-http"));
+        })?;
+        server.ready()
+    }
+
+    /// Starts `muster server` on these OpAMP and console addresses, without waiting for it.
+    pub(super) fn launch(
+        program: &Path,
+        [opamp, console]: [SocketAddr; 2],
+        configure: impl FnOnce(&mut Command),
+    ) -> anyhow::Result<Self> {
         let folder = temporary_folder()?;
-        let ready = folder.join("ready.json");
         let mut command = Command::new(program);
-        command.args(["server", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0", "--data-dir"]);
-        command.arg(folder.join("data")).arg("--ready-file").arg(&ready);
-        if !tls {
-            command.arg("--insecure-http");
+        command.args(["server", "--opamp-listen", &opamp.to_string(), "--listen", &console.to_string()]);
+        command.arg("--data-dir").arg(folder.join("data")).arg("--ready-file").arg(folder.join("ready.json"));
+        // Simulated agents must not end up in an installation that the environment names.
+        for name in ["DATABASE_URL", "BLOB_STORE", "KEY_FILE", "CLUSTER_LISTEN", "CLUSTER_ADVERTISE"] {
+            command.env_remove(format!("MUSTER_{name}"));
         }
-        let mut server = Self::start(command, folder)?;
-        let text = server.wait_for(|_| fs::read_to_string(&ready).ok())?;
+        configure(&mut command);
+        Self::start(command, folder)
+    }
+
+    /// Waits until a launched server listens.
+    pub(super) fn ready(mut self) -> anyhow::Result<Self> {
+        let file = self.folder.join("ready.json");
+        let text = self.wait_for(|_| fs::read_to_string(&file).ok())?;
         let ready: Ready = serde_json::from_str(&text).context("invalid ready file")?;
-        server.opamp = ready.opamp;
-        server.token = ready.enrolment_token;
-        server.ca = ready.ca_file;
-        server.api = ready.admin_password.map(|password| (ready.console, password));
-        Ok(server)
+        self.opamp = ready.opamp;
+        self.console.clone_from(&ready.console);
+        self.token = ready.enrolment_token;
+        self.ca = ready.ca_file;
+        self.api = ready.admin_password.map(|password| (ready.console, password));
+        Ok(self)
+    }
+
+    /// Sends SIGKILL.
+    pub(super) fn kill(&mut self) {
+        let _ = self.child.kill();
+    }
+
+    /// Waits until the process has exited, for at most `limit`.
+    pub(super) fn await_exit(&mut self, limit: Duration) {
+        let end = Instant::now() + limit;
+        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(20));
+        }
     }
 
     /// The yardstick: prints `listening on ADDRESS`, keeps no state, answers with the uid only.
@@ -118,7 +154,16 @@ impl Server {
             .stderr(log)
             .spawn()
             .with_context(|| format!("cannot start {}", program.display()))?;
-        Ok(Self { child, folder, opamp: String::new(), token: None, ca: None, api: None, control: None })
+        Ok(Self {
+            child,
+            folder,
+            opamp: String::new(),
+            console: String::new(),
+            token: None,
+            ca: None,
+            api: None,
+            control: None,
+        })
     }
 
     /// Looks until `found` finds what it looks for in the log or elsewhere.
@@ -149,7 +194,7 @@ impl Drop for Server {
 }
 
 /// Only for this user: the server's credentials will lie in it.
-fn temporary_folder() -> anyhow::Result<PathBuf> {
+pub(super) fn temporary_folder() -> anyhow::Result<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
     let folder = std::env::temp_dir().join(format!("muster-bench-{:016x}", getrandom::u64()?));
     fs::DirBuilder::new()

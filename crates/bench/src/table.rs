@@ -6,7 +6,7 @@ use super::measure::{Figures, Mode};
 pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
     let mut lines = Vec::new();
     let noun = match mode {
-        Mode::Joins => "joins",
+        Mode::Joins | Mode::Ramp => "joins",
         Mode::Push => "offers",
         _ => "messages",
     };
@@ -86,24 +86,24 @@ struct Row {
 
 const KIB: f64 = 1024.0;
 
-const ROWS: [Row; 9] = [
+const ROWS: [Row; 10] = [
     Row {
         mode: Mode::Status,
         name: "changed statuses (456 B) per CPU-second",
         figure: Figures::per_cpu_second,
-        goal: Goal::AtLeast(1.7),
+        goal: Goal::AtLeast(2.0),
     },
     Row {
         mode: Mode::Heartbeat,
         name: "heartbeats per CPU-second",
         figure: Figures::per_cpu_second,
-        goal: Goal::AtLeast(1.4),
+        goal: Goal::AtLeast(1.5),
     },
     Row {
         mode: Mode::Http,
         name: "statuses over HTTP per CPU-second",
         figure: Figures::per_cpu_second,
-        goal: Goal::AtLeast(2.5),
+        goal: Goal::AtLeast(2.7),
     },
     Row {
         mode: Mode::HttpGzip,
@@ -112,8 +112,14 @@ const ROWS: [Row; 9] = [
         goal: Goal::AtLeast(2.5),
     },
     Row {
-        mode: Mode::Joins,
+        mode: Mode::Ramp,
         name: "joins per CPU-second",
+        figure: Figures::per_cpu_second,
+        goal: Goal::AtLeast(1.5),
+    },
+    Row {
+        mode: Mode::Joins,
+        name: "joins that disconnect at once, per CPU-second",
         figure: Figures::per_cpu_second,
         goal: Goal::AtLeast(1.5),
     },
@@ -121,7 +127,7 @@ const ROWS: [Row; 9] = [
         mode: Mode::Push,
         name: "offers to all, applied and stored, per CPU-second",
         figure: Figures::per_cpu_second,
-        goal: Goal::AtLeast(1.3),
+        goal: Goal::AtLeast(1.1),
     },
     Row {
         mode: Mode::Fleet,
@@ -133,7 +139,7 @@ const ROWS: [Row; 9] = [
         mode: Mode::Fleet,
         name: "bytes per idle agent",
         figure: Figures::bytes_per_agent,
-        goal: Goal::BytesAtMost(8.0 * KIB),
+        goal: Goal::AtMost(0.3),
     },
     Row {
         mode: Mode::Idle,
@@ -304,7 +310,7 @@ mod tests {
         };
         assert_eq!(
             line(&ROWS[0], &outcome),
-            "| changed statuses (456 B) per CPU-second | 90,000 | 50,000 | 1.80 | ≥ 1.7 × | met | 100 % / 50 % | 100 % / 50 % |\n"
+            "| changed statuses (456 B) per CPU-second | 90,000 | 50,000 | 1.80 | ≥ 2 × | missed | 100 % / 50 % | 100 % / 50 % |\n"
         );
     }
 
@@ -313,7 +319,7 @@ mod tests {
         let run = Figures { resident: Some((1_000, 1_000 + 10 * 20_000)), ..figures(0, 0.1) };
         let outcome = Outcome { mode: Mode::Idle, ours: vec![run], yardstick: Vec::new() };
         assert_eq!(
-            line(&ROWS[8], &outcome),
+            line(&ROWS[9], &outcome),
             "| bytes per idle agent, TLS | 20,000 |  |  | ≤ 16384 | missed | 10 % / 50 % |  |\n"
         );
     }

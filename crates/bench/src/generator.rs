@@ -1,0 +1,153 @@
+//! One load generator process of `muster bench cluster`: agents that stay connected to any of several servers, and
+//! reconnect with backoff. Several processes are needed because each has a limit of open files.
+
+use std::convert::Infallible;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::agent::Agent;
+use super::load::{CONNECTING, patient};
+use super::message::{Kind, Voice};
+use super::process::{held, reserve_descriptors};
+use super::target::Target;
+
+const HEARTBEAT: Duration = Duration::from_secs(30);
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(16);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct GeneratorArgs {
+    /// Number of agents
+    agents: usize,
+    /// OpAMP endpoints
+    #[arg(required = true)]
+    urls: Vec<String>,
+    /// Enrolment token
+    #[arg(long, env = "MUSTER_BENCH_TOKEN", hide_env_values = true)]
+    token: String,
+}
+
+/// What a generator prints ten times a second.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Status {
+    /// Agents whose report was answered on their current connection.
+    pub(super) connected: usize,
+    /// Such connections so far.
+    pub(super) sessions: usize,
+    pub(super) last_error: Option<String>,
+}
+
+struct Fleet {
+    targets: Vec<Target>,
+    /// Paces the first connections. Reconnects are not paced.
+    joining: Semaphore,
+    connected: AtomicUsize,
+    sessions: AtomicUsize,
+    last_error: Mutex<Option<String>>,
+}
+
+/// A running generator process, killed on drop.
+pub(super) struct Generator {
+    child: Child,
+    status: Arc<Mutex<Status>>,
+}
+
+impl Generator {
+    pub(super) fn start(agents: usize, urls: &[String], token: &str) -> anyhow::Result<Self> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["bench", "generator", &agents.to_string()]).args(urls).env("MUSTER_BENCH_TOKEN", token);
+        let mut child = held(&command)?.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        let lines = BufReader::new(child.stdout.take().context("the load generator has no output")?).lines();
+        let status = Arc::new(Mutex::new(Status::default()));
+        let latest = status.clone();
+        std::thread::spawn(move || {
+            for status in lines.map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+                *latest.lock().unwrap_or_else(PoisonError::into_inner) = status;
+            }
+        });
+        Ok(Self { child, status })
+    }
+
+    pub(super) fn status(&mut self) -> anyhow::Result<Status> {
+        ensure!(self.child.try_wait()?.is_none(), "a load generator has exited");
+        Ok(self.status.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+}
+
+impl Drop for Generator {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
+    reserve_descriptors(args.agents)?;
+    let targets = args.urls.iter().map(|url| Target::new(url, Some(&args.token), None, false));
+    let fleet = Arc::new(Fleet {
+        targets: targets.collect::<anyhow::Result<_>>()?,
+        joining: Semaphore::new(CONNECTING),
+        connected: AtomicUsize::new(0),
+        sessions: AtomicUsize::new(0),
+        last_error: Mutex::default(),
+    });
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        for _ in 0..args.agents {
+            tokio::spawn(fleet.clone().live(fastrand::Rng::with_seed(getrandom::u64()?)));
+        }
+        loop {
+            sleep(Duration::from_millis(100)).await;
+            let status = Status {
+                connected: fleet.connected.load(Relaxed),
+                sessions: fleet.sessions.load(Relaxed),
+                last_error: fleet.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            };
+            writeln!(std::io::stdout(), "{}", serde_json::to_string(&status)?)?;
+        }
+    })
+}
+
+impl Fleet {
+    async fn live(self: Arc<Self>, mut random: fastrand::Rng) {
+        let (mut voice, mut backoff) = (Voice::new(&mut random), FIRST_BACKOFF);
+        let mut first = self.joining.acquire().await.ok();
+        loop {
+            let target = &self.targets[random.usize(..self.targets.len())];
+            let error = match patient(Agent::reconnect(target, &mut voice)).await {
+                Ok(mut agent) => {
+                    drop(first.take());
+                    backoff = FIRST_BACKOFF;
+                    self.sessions.fetch_add(1, Relaxed);
+                    self.connected.fetch_add(1, Relaxed);
+                    let Err(error) = heartbeats(&mut agent, target, HEARTBEAT.mul_f64(random.f64())).await;
+                    self.connected.fetch_sub(1, Relaxed);
+                    voice = agent.into_voice();
+                    error
+                }
+                Err(error) => error,
+            };
+            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("{error:#}"));
+            sleep(backoff.mul_f64(0.5 + random.f64())).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
+        }
+    }
+}
+
+async fn heartbeats(agent: &mut Agent, target: &Target, mut wait: Duration) -> anyhow::Result<Infallible> {
+    let mut heartbeat = agent.repeated(target, Kind::Heartbeat);
+    loop {
+        if let Ok(error) = timeout(wait, agent.idle()).await {
+            return Err(error);
+        }
+        patient(agent.say(&mut heartbeat)).await?;
+        wait = HEARTBEAT;
+    }
+}

@@ -1,0 +1,150 @@
+//! `muster bench list`: the latency of agent lists with three filters over a large inventory, on each database.
+
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use super::agent::{Agent, Transport};
+use super::api::{Api, Connection, Latency};
+use super::compare::progress;
+use super::limits::Limits;
+use super::message::Profile;
+use super::postgres::Postgres;
+use super::process::{Process, reserve_descriptors};
+use super::server::Server;
+use super::table::number;
+use super::target::Target;
+
+const P99_LIMIT_MS: f64 = 300.0;
+const REQUESTS: usize = 100;
+/// Connections that enrol agents at once.
+const ENROLLING: u32 = 500;
+/// Agents between two progress lines.
+const STEP: u32 = 100_000;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ListArgs {
+    /// Number of stored agents [default: 1000000, or 2000 with --quick]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    agents: Option<u32>,
+    /// Databases to measure
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "sqlite,postgresql")]
+    database: Vec<Database>,
+    /// Run a small smoke test; results are not meaningful
+    #[arg(long)]
+    quick: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Database {
+    Sqlite,
+    Postgresql,
+}
+
+/// A list, and the agents that it must count.
+struct Query {
+    name: &'static str,
+    filters: &'static str,
+    matches: fn(Profile) -> bool,
+}
+
+const QUERIES: [Query; 4] = [
+    Query {
+        name: "three narrow attributes",
+        filters: "selector=team=team-7,cloud.region=region-3,host.arch=arm64",
+        matches: |agent| agent.team == 7 && agent.region == 3 && agent.arm,
+    },
+    Query {
+        name: "three broad attributes",
+        filters: "selector=os.type=linux,deployment.environment.name=production,host.arch=amd64",
+        matches: |agent| agent.production && !agent.arm,
+    },
+    Query {
+        name: "equality, set and negation",
+        filters: "selector=host.arch=arm64,cloud.region%20in%20(region-1,region-2),team!=team-7",
+        matches: |agent| agent.arm && [1, 2].contains(&agent.region) && agent.team != 7,
+    },
+    Query {
+        name: "attribute, state and text",
+        filters: "selector=team=team-7&state=disconnected&q=otelcol",
+        matches: |agent| agent.team == 7,
+    },
+];
+
+pub(super) fn run(args: &ListArgs) -> anyhow::Result<()> {
+    let agents = args.agents.unwrap_or(if args.quick { 2_000 } else { 1_000_000 });
+    reserve_descriptors(ENROLLING as usize)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut limits = Limits::default();
+    for database in &args.database {
+        runtime.block_on(measure(*database, agents, &mut limits))?;
+    }
+    let title = format!("List of {} stored agents", number(agents.into()));
+    Ok(write!(std::io::stdout(), "{}", limits.table(&title, args.quick))?)
+}
+
+async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow::Result<()> {
+    let program = std::env::current_exe()?;
+    let postgres = (database == Database::Postgresql).then(|| Postgres::start(&program)).transpose()?;
+    let name = if postgres.is_some() { "PostgreSQL" } else { "SQLite" };
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let server = Server::launch(&program, [any; 2], |command| {
+        command.arg("--insecure-http");
+        postgres.iter().for_each(|postgres| postgres.attach(command, any));
+    })?
+    .ready()?;
+    let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
+    let start = Instant::now();
+    for first in (0..agents).step_by(STEP as usize) {
+        let end = agents.min(first + STEP);
+        enrol(&target, first..end).await?;
+        progress(&format!("{name}: {end} of {agents} agents stored after {} s", start.elapsed().as_secs()));
+    }
+    Process::new(server.pid())?.quiet(Duration::from_secs(2), Duration::from_secs(30)).await?;
+
+    let (console, password) = server.api.as_ref().context("the server has no API")?;
+    let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
+    for query in QUERIES {
+        let path = format!("/api/v1/agents?limit=100&{}", query.filters);
+        let expected = (0..agents).map(Profile::of).filter(|agent| (query.matches)(*agent)).count();
+        let total = api.call("GET", &path, Value::Null).await?["total"].take();
+        ensure!(total == expected, "{name} counted {total} agents instead of {expected} for {path}");
+        let mut times = Vec::with_capacity(REQUESTS);
+        for _ in 0..REQUESTS {
+            let start = Instant::now();
+            api.request("GET", &path, "").await?;
+            times.push(start.elapsed());
+        }
+        let Latency { p50, p99, .. } = Latency::of(times).context("no requests were made")?;
+        let row = format!("{name}, {} ({expected} match)", query.name);
+        progress(&format!("{row}: p50 {p50:.1} ms, p99 {p99:.1} ms"));
+        limits.tell(format!("{row}, p50, ms"), p50);
+        limits.hold(format!("{row}, p99, ms"), p99, P99_LIMIT_MS);
+    }
+    Ok(())
+}
+
+/// Each connection carries many agents, one after the other.
+async fn enrol(target: &Target, numbers: std::ops::Range<u32>) -> anyhow::Result<()> {
+    let mut workers = JoinSet::new();
+    for offset in 0..ENROLLING {
+        let (target, numbers) =
+            (target.clone(), (numbers.start + offset..numbers.end).step_by(ENROLLING as usize));
+        workers.spawn(async move {
+            let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
+            let mut agent = Agent::connect(&target, Transport::Http { gzip: false }, &mut random).await?;
+            for number in numbers {
+                agent.visit(&target, Profile::of(number), &mut random).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    while let Some(worker) = workers.join_next().await {
+        worker?.context("cannot enrol an agent")?;
+    }
+    Ok(())
+}
