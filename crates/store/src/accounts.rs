@@ -1,13 +1,13 @@
 //! People who sign in. Hashing and checking passwords is the control plane's; their sessions are in [`crate::sessions`].
 
 use model::{Role, TokenHash, UnixMillis, User, UserId};
-use rusqlite::{Connection, OptionalExtension, Row};
 use serde_json::{Value, json};
 
 use crate::answers;
 use crate::api_tokens;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::version::Expected;
@@ -160,7 +160,7 @@ fn end_sessions(db: &Db<'_>, user: &User, change: &UserChange) -> Result<(), Sto
     let kept = change.keep_session.filter(|_| user.disabled_at.is_none()).map(|hash| hash.0);
     if change.password_hash.is_some() || user.disabled_at.is_some() {
         db.conn.execute(
-            "DELETE FROM session WHERE account_id = ?1 AND (?2 IS NULL OR sha256 <> ?2)",
+            "DELETE FROM session WHERE account_id = ?1 AND (sha256 <> ?2 OR ?2 IS NULL)",
             (user.id.0, kept),
         )?;
     }

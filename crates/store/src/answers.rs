@@ -2,9 +2,9 @@
 //! before the work begins, so that two equal requests at once do not both work.
 
 use model::{UnixMillis, UserId};
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::signed;
 use crate::writer::{Db, Durability};
@@ -123,7 +123,7 @@ fn claim(
     match found {
         Some((.., at)) if at <= forgotten.0 => {}
         Some((hash, ..)) if hash != request.hash => return Ok(Claim::OtherRequest),
-        Some((_, 0, by, at)) if by == worker && at > stale.0 => return Ok(Claim::Working),
+        Some((_, 0, by, at)) if is_live(db, &by) && at > stale.0 => return Ok(Claim::Working),
         Some((_, status @ 1.., answer, _)) => return Ok(Claim::Done { status, answer }),
         Some((_, 0, ..)) | None => {}
     }
@@ -139,7 +139,7 @@ fn claim(
 fn make_room(conn: &Connection, actor: &str) -> Result<(), StoreError> {
     conn.prepare_cached(
         "DELETE FROM idempotency WHERE actor = ?1 AND key IN (
-             SELECT key FROM idempotency WHERE actor = ?1 ORDER BY created_at DESC LIMIT -1 OFFSET ?2)",
+             SELECT key FROM idempotency WHERE actor = ?1 ORDER BY created_at DESC LIMIT 2147483647 OFFSET ?2)",
     )?
     .execute((actor, MAX_KEYS - 1))?;
     Ok(())
@@ -151,4 +151,9 @@ pub(crate) fn forget_user(conn: &Connection, user: UserId) -> Result<(), StoreEr
     let (from, to) = (format!("user/{}/", user.0), format!("user/{}0", user.0));
     conn.execute("DELETE FROM idempotency WHERE actor >= ?1 AND actor < ?2", (from, to))?;
     Ok(())
+}
+
+/// Whether the server that claimed a request still runs.
+fn is_live(db: &Db<'_>, worker: &[u8]) -> bool {
+    worker.try_into().is_ok_and(|epoch| db.live.contains(u64::from_be_bytes(epoch)))
 }

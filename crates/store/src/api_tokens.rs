@@ -1,12 +1,12 @@
 //! API tokens: programs that call the API. The text is known only to whom it was shown.
 
 use model::{ApiToken, ApiTokenId, Role, TokenHash, UnixMillis};
-use rusqlite::{Connection, OptionalExtension, Row};
 use serde_json::{Value, json};
 
 use crate::accounts::role;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::writer::{Db, Durability};
@@ -101,7 +101,7 @@ impl Store {
     pub async fn api_tokens(&self, owner: Option<String>) -> Result<Vec<ApiToken>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
-                "SELECT {COLUMNS} FROM api_token t WHERE ?1 IS NULL OR t.created_by = ?1 ORDER BY t.id DESC",
+                "SELECT {COLUMNS} FROM api_token t WHERE t.created_by = ?1 OR ?1 IS NULL ORDER BY t.id DESC",
             ))?;
             let rows = statement.query_map([owner], |row| Ok(from_row(row)))?;
             rows.collect::<Result<Vec<_>, _>>()?.into_iter().collect()

@@ -7,11 +7,11 @@ mod timeline;
 use model::assignment::{ApprovalState, Fault, FaultKind};
 use model::{Assignment, AssignmentId, ConfigId, Grant, RevisionId, Selector, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension, Row};
 pub use timeline::RolloutSample;
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::webhooks::{self, Event};
@@ -118,7 +118,7 @@ impl Store {
                  VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12, ?13, ?14, ?15)
                  RETURNING {COLUMNS}"
             );
-            let values = rusqlite::params![
+            let values = crate::sql::params![
                 new.config.0,
                 new.selector.to_string(),
                 new.priority,
@@ -214,7 +214,7 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
          WHERE id = ?1 AND version = ?2 RETURNING {COLUMNS}"
     );
     let pause = to.pause.as_ref();
-    let values = rusqlite::params![
+    let values = crate::sql::params![
         to.id.0,
         signed(to.version),
         to.selector.to_string(),
@@ -240,12 +240,11 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
 }
 
 /// A foreign key that leads nowhere: what is referred to was removed meanwhile.
-fn gone(error: rusqlite::Error) -> StoreError {
-    match error.sqlite_error_code() {
-        Some(rusqlite::ErrorCode::ConstraintViolation) => {
-            StoreError::Missing("the configuration or its revision")
-        }
-        _ => error.into(),
+fn gone(error: crate::sql::Error) -> StoreError {
+    if error.is_constraint_violation() {
+        StoreError::Missing("the configuration or its revision")
+    } else {
+        error.into()
     }
 }
 

@@ -3,10 +3,10 @@
 
 use model::UnixMillis;
 use rusqlite::types::Value as Sql;
-use rusqlite::{Row, params_from_iter};
 use serde_json::Value;
 
 use crate::error::StoreError;
+use crate::sql::{Row, params_from_iter};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Db;
@@ -137,7 +137,7 @@ pub(crate) fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> 
     )?;
     let json = |value: &Option<Value>| value.as_ref().map(Value::to_string);
     let kind = actor.kind.as_str();
-    statement.execute((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
+    statement.submit((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
     Ok(())
 }
 
@@ -183,10 +183,10 @@ impl Store {
         limit: u32,
     ) -> Result<Vec<AuditRecord>, StoreError> {
         self.read(move |reader| {
-            let places = vec!["?"; objects.len()].join(", ");
+            let places = ", ?".repeat(objects.len());
             let sql = format!(
                 "SELECT id, at, actor_kind, actor, address, action, object, before, after FROM audit
-                 WHERE object IN ({places}) OR (object = 'agents' AND instr(after, ?) > 0)
+                 WHERE object IN (NULL{places}) OR (object = 'agents' AND instr(after, ?) > 0)
                  ORDER BY id DESC LIMIT ?"
             );
             let values = objects.into_iter().chain([agent]).map(Sql::Text);
@@ -202,7 +202,7 @@ impl Store {
     pub async fn audit_count(&self, query: AuditQuery) -> Result<u64, StoreError> {
         self.read(move |reader| {
             let (filter, values) = filter(&query);
-            let filter = if filter.is_empty() { "1".to_owned() } else { filter.join(" AND ") };
+            let filter = if filter.is_empty() { "TRUE".to_owned() } else { filter.join(" AND ") };
             let sql = format!("SELECT count(*) FROM audit WHERE {filter}");
             let mut statement = reader.conn.prepare_cached(&sql)?;
             Ok(value::unsigned(statement.query_row(params_from_iter(values), |row| row.get(0))?))

@@ -1,4 +1,4 @@
-//! Copies of the database while it is in use, through SQLite's own backup.
+//! Copies of the database while it is in use, as SQLite files on both databases.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +18,11 @@ impl Store {
     /// and readers go on meanwhile.
     pub async fn backup(&self, to: impl Into<PathBuf>) -> Result<(), StoreError> {
         let (from, to, busy) = (self.path().to_owned(), to.into(), self.busy_timeout());
+        let target = self.target().cloned();
         let copied = tokio::task::spawn_blocking(move || {
+            if let Some(target) = target {
+                return write_new(&to, |part| crate::postgres::transfer::export(&target, part));
+            }
             let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
             let conn = Connection::open_with_flags(&from, flags)?;
             conn.busy_timeout(busy)?;
@@ -48,6 +52,10 @@ pub(crate) fn before_upgrade(
 
 /// One read transaction around all steps: without it each write of another connection would start the copy anew.
 pub(crate) fn copy(from: &Connection, to: &Path) -> Result<(), StoreError> {
+    write_new(to, |part| copy_pages(from, part))
+}
+
+fn write_new(to: &Path, write: impl FnOnce(&Path) -> Result<(), StoreError>) -> Result<(), StoreError> {
     let failed = |action| move |source| StoreError::File { action, path: to.to_owned(), source };
     if to.exists() {
         return Err(StoreError::Exists("the backup file"));
@@ -57,7 +65,7 @@ pub(crate) fn copy(from: &Connection, to: &Path) -> Result<(), StoreError> {
     let part = PathBuf::from(name);
     // Made by us with narrow rights first: the copy holds all that the database holds.
     make_private(&part).map_err(failed("write"))?;
-    let outcome = copy_pages(from, &part);
+    let outcome = write(&part);
     if outcome.is_err() {
         // The copy is worthless; that it could not be removed as well says nothing new.
         let _ = std::fs::remove_file(&part);

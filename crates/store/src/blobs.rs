@@ -2,10 +2,10 @@
 
 use host_proto::id::HostId;
 use model::UnixMillis;
-use rusqlite::OptionalExtension;
 
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::writer::Durability;
 
@@ -55,7 +55,7 @@ impl Store {
                            UNION ALL SELECT 1 FROM task_blob b JOIN task t ON t.id = b.task_id
                            WHERE b.sha256 = $1 AND t.host_id = $2)";
             let row =
-                |row: &rusqlite::Row<'_>| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? });
+                |row: &crate::sql::Row<'_>| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? });
             Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), row).optional()?)
         })
         .await

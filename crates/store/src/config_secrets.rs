@@ -41,7 +41,7 @@ impl Store {
         self.read(|reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT c.name, c.version, s.key_id, s.ciphertext, c.created_by, c.created_at, c.retired_at IS NULL
-                 FROM config_secret c JOIN secret s ON s.name = c.sealed_as",
+                 FROM config_secret c JOIN secret s ON s.name = c.sealed_as ORDER BY c.name, c.version",
             )?;
             let rows = statement.query_map([], |row| {
                 Ok(ConfigSecret {

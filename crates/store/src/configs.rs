@@ -5,10 +5,10 @@ mod noun;
 mod read;
 
 use model::{ConfigId, RevisionId, Slot};
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::unsigned;
 use crate::version::Expected;

@@ -103,7 +103,8 @@ impl DatabaseCopy {
 
     /// The SHA-256 of every file in the blob store that the database refers to.
     pub fn file_blobs(&self) -> Result<std::collections::BTreeSet<String>, StoreError> {
-        crate::packages::file_blobs(&self.look()?, self.schema()).map_err(|error| error.of(&self.path))
+        let conn = crate::sql::Connection::Sqlite(self.look()?);
+        crate::packages::file_blobs(&conn, self.schema()).map_err(|error| error.of(&self.path))
     }
 
     /// Reads every page; what is wrong, in SQLite's words.
@@ -147,7 +148,7 @@ impl DatabaseCopy {
     }
 
     /// A connection that reads. Where there is no log beside the database, it makes no files and takes no lock.
-    fn look(&self) -> Result<Connection, StoreError> {
+    pub(crate) fn look(&self) -> Result<Connection, StoreError> {
         let mut log = self.path.as_os_str().to_owned();
         log.push("-wal");
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;

@@ -1,11 +1,11 @@
 //! Enrolment tokens: who may bring agents in. The text is known only to whom it was shown.
 
 use model::{Credential, CredentialId, TokenHash, UnixMillis};
-use rusqlite::{OptionalExtension, Row};
 use serde_json::json;
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{self, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
@@ -135,7 +135,7 @@ impl Store {
     }
 }
 
-fn from_row(row: &Row<'_>) -> rusqlite::Result<Credential> {
+fn from_row(row: &Row<'_>) -> sql::Result<Credential> {
     Ok(Credential {
         id: value::credential_id(row, 0)?,
         label: row.get(1)?,

@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-/// Why the store did not do what it was asked. Nothing of a failed call is kept.
+use crate::postgres::{ErrorKind, PostgresError};
+use crate::sql;
+
+/// Why the store did not do what it was asked. Nothing of a failed call is kept, except that a write may have
+/// committed before [`StoreError::Unavailable`].
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The file was written by a newer build. It is not touched.
@@ -101,6 +105,49 @@ pub enum StoreError {
     /// Any other failure of the database.
     #[error("database error")]
     Database(#[source] rusqlite::Error),
+    /// The database URL cannot be used.
+    #[error("invalid database URL: {0}")]
+    InvalidUrl(String),
+    /// PostgreSQL is down, unreachable or overloaded. Later calls reconnect.
+    #[error("PostgreSQL is unavailable")]
+    Unavailable(#[source] PostgresError),
+    /// The credentials, privileges, database name or TLS settings are wrong.
+    #[error("cannot use PostgreSQL; check the database URL and the user's privileges")]
+    Refused(#[source] PostgresError),
+    /// Any other failure of PostgreSQL.
+    #[error("database error")]
+    Postgres(#[source] PostgresError),
+    /// The PostgreSQL database cannot hold Muster's tables.
+    #[error("cannot use the database {location}: {reason}")]
+    Unusable {
+        /// Its URL, without the password.
+        location: String,
+        /// Why not.
+        reason: String,
+    },
+    /// An import's destination already has Muster's tables.
+    #[error("the database {location} already contains Muster's tables; use an empty database")]
+    NotEmpty {
+        /// Its URL, without the password.
+        location: String,
+    },
+    /// The schema cannot be upgraded while servers use it.
+    #[error(
+        "the database {location} needs a schema upgrade, but servers are using it; stop all servers first"
+    )]
+    ServersRunning {
+        /// Its URL, without the password.
+        location: String,
+    },
+    /// An imported table differs from its source.
+    #[error("verification of table {table} failed; nothing was imported")]
+    Mismatch {
+        /// The table.
+        table: String,
+    },
+    /// This server's epoch is no longer live. It must open the store again.
+    #[error("this server was evicted from the cluster")]
+    Evicted,
 }
 
 impl StoreError {
@@ -108,7 +155,13 @@ impl StoreError {
     pub fn is_retryable(&self) -> bool {
         matches!(
             self,
-            Self::Full(_) | Self::ReadOnly(_) | Self::Busy(_) | Self::NoDescriptor(_) | Self::InUse { .. }
+            Self::Full(_)
+                | Self::ReadOnly(_)
+                | Self::Busy(_)
+                | Self::NoDescriptor(_)
+                | Self::InUse { .. }
+                | Self::Unavailable(_)
+                | Self::Evicted
         )
     }
 
@@ -119,6 +172,25 @@ impl StoreError {
                 Self::Damaged { path: database.to_owned(), source }
             }
             other => other,
+        }
+    }
+}
+
+impl From<sql::Error> for StoreError {
+    fn from(error: sql::Error) -> Self {
+        match error {
+            sql::Error::Sqlite(error) => error.into(),
+            sql::Error::Postgres(error) => error.into(),
+        }
+    }
+}
+
+impl From<PostgresError> for StoreError {
+    fn from(error: PostgresError) -> Self {
+        match error.kind {
+            ErrorKind::Disconnected | ErrorKind::Unavailable => Self::Unavailable(error),
+            ErrorKind::Refused => Self::Refused(error),
+            ErrorKind::Constraint | ErrorKind::Other => Self::Postgres(error),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The only crate that speaks SQL: agents, credentials, accounts, sealed secrets, settings, in SQLite.
+//! The only crate that speaks SQL: agents, credentials, accounts, sealed secrets, settings, in SQLite or PostgreSQL.
 //! Everything goes through [`Store`]: one thread writes (group commit), a few threads read. Other crates see
-//! types of `model` and the requests and answers declared here, never a row or a connection. Placeholders are
-//! `?1`, which PostgreSQL's `$1` can be made of; SQLite would number `$1` by its place and not by its digit.
+//! types of `model` and the requests and answers declared here, never a row or a connection. Statements are
+//! written once, against `sql`; `postgres` has what is specific to that database.
 //!
-//! Reading order: [`options`], `store` (the handle), `writer` and `reader`, `migrate`; then what is stored:
+//! Reading order: [`options`], `store` (the handle), `writer` and `reader`, `migrate`, [`cluster`]; then what is stored:
 //! [`agents`], [`configs`], [`assignments`], [`credentials`], [`accounts`] and [`sessions`], [`api_tokens`], [`audit`],
 //! [`answers`], [`secrets`], [`views`]; [`hosting`] (hosts and what runs on them).
 
@@ -15,6 +15,7 @@ pub mod assignments;
 pub mod audit;
 mod backup;
 mod blobs;
+pub mod cluster;
 mod config_secrets;
 pub mod configs;
 mod copy;
@@ -23,14 +24,17 @@ pub mod hosting;
 
 mod error;
 mod migrate;
+mod open;
 pub mod options;
 mod packages;
+mod postgres;
 mod queue;
 mod reader;
 mod rejections;
 mod restarts;
 pub mod secrets;
 pub mod sessions;
+mod sql;
 mod store;
 mod token_rotations;
 pub mod trust;
@@ -69,6 +73,7 @@ pub use hosting::loads::{HostLoad, HostPorts, HostRows};
 pub use hosting::steps::{ProjectWrite, Reported};
 pub use options::{OpenOptions, Purpose};
 pub use packages::{PackageFile, PackageRow};
+pub use postgres::{DatabaseHealth, PostgresError, check_url, database_address, import, inspect, redact_url};
 pub use rejections::Rejection;
 pub use restarts::RestartRow;
 pub use secrets::SealedSecret;

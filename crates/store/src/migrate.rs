@@ -11,7 +11,7 @@ use crate::error::StoreError;
 use crate::options::OpenOptions;
 
 /// The schemas in order; the first is 1. What is released is never edited, only followed by another.
-const MIGRATIONS: &[&str] = &[
+pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0001_foundation.sql"),
     include_str!("../migrations/0002_configurations.sql"),
     include_str!("../migrations/0003_hosts.sql"),
@@ -30,13 +30,17 @@ const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0016_upgrades.sql"),
     include_str!("../migrations/0017_rollout_stages.sql"),
     include_str!("../migrations/0018_webhooks.sql"),
+    include_str!("../migrations/0019_cluster.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.
 const APPLICATION_ID: i32 = 0x6d73_7472;
 
+/// Selects what [`check_supported`] takes.
+pub(crate) const NEWEST: &str = "SELECT version, build, backup FROM migration ORDER BY version DESC LIMIT 1";
+
 /// The newest schema of this build.
-fn supported() -> u32 {
+pub(crate) fn supported() -> u32 {
     u32::try_from(MIGRATIONS.len()).unwrap_or(u32::MAX)
 }
 
@@ -69,7 +73,7 @@ pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> 
         found => backup::before_upgrade(conn, options, found, now)?.display().to_string(),
     };
     conn.execute_batch("PRAGMA synchronous = FULL; BEGIN IMMEDIATE")?;
-    let outcome = upgrade(conn, options, now, &backup);
+    let outcome = upgrade(conn, &options.path, &options.build, now, &backup);
     match &outcome {
         Ok(()) => conn.execute_batch("COMMIT; PRAGMA synchronous = NORMAL")?,
         Err(_) => conn.execute_batch("ROLLBACK; PRAGMA synchronous = NORMAL")?,
@@ -85,11 +89,11 @@ pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> 
     if exists.is_none() {
         return Ok(0);
     }
-    let newest = conn
-        .query_row("SELECT version, build, backup FROM migration ORDER BY version DESC LIMIT 1", [], |row| {
-            Ok((row.get::<_, u32>(0)?, row.get(1)?, row.get::<_, String>(2)?))
-        })
-        .optional()?;
+    let newest = conn.query_row(NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
+    check_supported(newest.optional()?, path)
+}
+
+pub(crate) fn check_supported(newest: Option<(u32, String, String)>, path: &Path) -> Result<u32, StoreError> {
     match newest {
         None => Err(StoreError::NotOurs { path: path.to_owned(), reason: "it has no schema".to_owned() }),
         Some((found, written_by, backup)) if found > supported() => Err(StoreError::NewerSchema {
@@ -103,21 +107,57 @@ pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> 
     }
 }
 
-fn upgrade(
+pub(crate) fn upgrade(
     conn: &Connection,
-    options: &OpenOptions,
+    path: &Path,
+    build: &str,
     now: UnixMillis,
     backup: &str,
 ) -> Result<(), StoreError> {
     // Read again inside the transaction: another process may have been quicker.
-    let found = schema(conn, &options.path)?;
+    let found = schema(conn, path)?;
     for (version, sql) in (1u32..).zip(MIGRATIONS).skip(found as usize) {
         conn.execute_batch(sql)?;
         conn.execute(
             "INSERT INTO migration (version, build, applied_at, backup) VALUES (?1, ?2, ?3, ?4)",
-            (version, &options.build, now.0, backup),
+            (version, build, now.0, backup),
         )?;
     }
     conn.execute_batch(&format!("PRAGMA application_id = {APPLICATION_ID}"))?;
     Ok(())
+}
+
+/// Creates the empty tables of a schema version, without recording the migrations.
+pub(crate) fn create(conn: &Connection, version: u32) -> Result<(), StoreError> {
+    MIGRATIONS.iter().take(version as usize).try_for_each(|sql| conn.execute_batch(sql))?;
+    Ok(conn.execute_batch(&format!("PRAGMA application_id = {APPLICATION_ID}"))?)
+}
+
+pub(crate) struct TableSchema {
+    pub(crate) name: String,
+    pub(crate) columns: Vec<String>,
+    /// The column that the database numbers by itself.
+    pub(crate) generated_key: Option<String>,
+    pub(crate) never_reuses_keys: bool,
+}
+
+/// The tables of a schema version, each after those that it references.
+pub(crate) fn tables(version: u32) -> Result<Vec<TableSchema>, StoreError> {
+    let conn = Connection::open_in_memory()?;
+    create(&conn, version)?;
+    let mut select = conn.prepare(
+        "SELECT t.name, (SELECT group_concat(name) FROM pragma_table_info(t.name)),
+             (SELECT name FROM pragma_table_info(t.name) WHERE pk = 1 AND t.sql LIKE '%INTEGER PRIMARY KEY%'),
+             t.sql LIKE '%AUTOINCREMENT%'
+         FROM sqlite_schema t WHERE t.type = 'table' AND t.name <> 'sqlite_sequence' ORDER BY t.rowid",
+    )?;
+    let tables = select.query_map([], |row| {
+        Ok(TableSchema {
+            name: row.get(0)?,
+            columns: row.get::<_, String>(1)?.split(',').map(str::to_owned).collect(),
+            generated_key: row.get(2)?,
+            never_reuses_keys: row.get(3)?,
+        })
+    })?;
+    Ok(tables.collect::<Result<_, _>>()?)
 }

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Where the database is and what it is opened for.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct OpenOptions {
+    /// A PostgreSQL database to use instead of the file.
+    pub database_url: Option<String>,
     /// The database file; made when it does not exist. Its directory must exist.
     pub path: PathBuf,
     /// Where the copy goes that is made before a schema is upgraded; made when it does not exist.
@@ -26,10 +28,20 @@ pub struct OpenOptions {
 /// What a database is opened for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// To serve agents: takes the lock that only one server can have, and the next server epoch.
+    /// To serve agents: takes the next server epoch and, on SQLite, the lock that only one server can have.
     Serve,
     /// To read or change a few rows beside a server that may be running.
     Administer,
+}
+
+impl std::fmt::Debug for OpenOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OpenOptions")
+            .field("database_url", &self.database_url.as_deref().map(crate::redact_url))
+            .field("path", &self.path)
+            .field("purpose", &self.purpose)
+            .finish_non_exhaustive()
+    }
 }
 
 impl OpenOptions {
@@ -37,6 +49,7 @@ impl OpenOptions {
     pub fn serve(path: impl Into<PathBuf>, build: impl Into<String>) -> Self {
         let path = path.into();
         Self {
+            database_url: None,
             backup_dir: path.with_file_name("backups"),
             path,
             build: build.into(),

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use model::{ConfigId, RevisionId, UnixMillis};
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{self, Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::Durability;
@@ -121,7 +121,7 @@ pub(crate) fn file_blobs(conn: &Connection, schema: u32) -> Result<BTreeSet<Stri
     ];
     let mut all = BTreeSet::new();
     for (_, sql) in SOURCES.iter().filter(|(first, _)| schema >= *first) {
-        for sha256 in conn.prepare(sql)?.query_map([], |row| row.get(0))? {
+        for sha256 in conn.prepare_cached(sql)?.query_map([], |row| row.get(0))? {
             all.insert(sha256?);
         }
     }
@@ -130,7 +130,7 @@ pub(crate) fn file_blobs(conn: &Connection, schema: u32) -> Result<BTreeSet<Stri
 
 /// Finds or creates the revision of a file's version. The package's `version` counter numbers its revisions, so the
 /// number of a deleted one is not reused.
-fn revision(conn: &Connection, file: &PackageFile, entry: &AuditEntry) -> rusqlite::Result<i64> {
+fn revision(conn: &Connection, file: &PackageFile, entry: &AuditEntry) -> sql::Result<i64> {
     let name = format!("{}{}", model::assignment::slot::PACKAGE_PREFIX, file.name);
     let find = "SELECT r.id FROM config_revision r JOIN config c ON c.id = r.config_id WHERE c.name = ?1 AND r.message = ?2";
     if let Some(id) = conn.query_row(find, (&name, &file.version), |row| row.get(0)).optional()? {

@@ -53,9 +53,9 @@ impl Store {
                  SELECT id, ?2, ?3, ?4 FROM agent WHERE uid = ?1",
             )?;
             for (uid, rejection) in &changes {
-                delete.execute([uid.as_bytes()])?;
+                delete.submit([uid.as_bytes()])?;
                 if let Some(Rejection { assignment, hash, error }) = rejection {
-                    insert.execute((uid.as_bytes(), assignment.map(|id| id.0), hash, error))?;
+                    insert.submit((uid.as_bytes(), assignment.map(|id| id.0), hash, error))?;
                 }
             }
             Ok(())

@@ -4,10 +4,10 @@ use model::UnixMillis;
 use model::restart::{Observation, REQUESTED};
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{ComponentHealth, Message};
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::Durability;
@@ -46,7 +46,7 @@ impl Store {
             )?;
             for (uid, state) in &agents {
                 let started = observe(conn, uid.as_bytes(), entry.at.0)?.started;
-                insert.execute((id, uid.as_bytes(), state, signed(started)))?;
+                insert.submit((id, uid.as_bytes(), state, signed(started)))?;
             }
             audit::record(db, &entry.about(format!("restart/{id}")))?;
             Ok(id)
@@ -81,7 +81,7 @@ impl Store {
         self.write(Durability::Behind, settled.len(), move |db| {
             let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2";
             for one in &settled {
-                db.conn.prepare_cached(sql)?.execute(*one)?;
+                db.conn.prepare_cached(sql)?.submit(*one)?;
             }
             Ok(open)
         })
@@ -93,7 +93,7 @@ impl Store {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT r.uid, nullif(a.name, ''), nullif(a.host, ''), r.state FROM restart_agent r
-                 LEFT JOIN agent a ON a.uid = r.uid WHERE r.restart_id = ?1 ORDER BY a.name, r.uid",
+                 LEFT JOIN agent a ON a.uid = r.uid WHERE r.restart_id = ?1 ORDER BY a.name NULLS FIRST, r.uid",
             )?;
             let rows = statement.query_and_then([id], |row| {
                 let uid = value::uid(&row.get::<_, [u8; 16]>(0)?)?;

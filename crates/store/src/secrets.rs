@@ -2,9 +2,9 @@
 //! key that the database never sees.
 
 use model::UnixMillis;
-use rusqlite::OptionalExtension;
 
 use crate::error::StoreError;
+use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::writer::Durability;
 
@@ -85,6 +85,39 @@ impl Store {
                 (&name, &value),
             )?;
             Ok(())
+        })
+        .await
+    }
+
+    /// Stores a setting only if its value is still `expected`, and returns whether it was. A secret that belongs to the
+    /// setting is stored in the same transaction. Durable.
+    pub async fn swap_setting(
+        &self,
+        name: &'static str,
+        expected: Option<String>,
+        value: String,
+        secret: Option<(&'static str, SealedSecret, UnixMillis)>,
+    ) -> Result<bool, StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let changed = match &expected {
+                None => db.conn.execute(
+                    "INSERT INTO setting (name, value) VALUES (?1, ?2) ON CONFLICT DO NOTHING",
+                    (name, &value),
+                )?,
+                Some(expected) => db.conn.execute(
+                    "UPDATE setting SET value = ?2 WHERE name = ?1 AND value = ?3",
+                    (name, &value, expected),
+                )?,
+            };
+            if let Some((name, secret, now)) = secret.as_ref().filter(|_| changed > 0) {
+                db.conn.execute(
+                    "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)
+                     ON CONFLICT (name) DO UPDATE SET key_id = excluded.key_id, ciphertext = excluded.ciphertext,
+                     updated_at = excluded.updated_at",
+                    (*name, &secret.key_id, &secret.ciphertext, now.0),
+                )?;
+            }
+            Ok(changed > 0)
         })
         .await
     }

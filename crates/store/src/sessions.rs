@@ -1,11 +1,11 @@
 //! Sessions of people: who is logged in, until when.
 
 use model::{Session, TokenHash, UnixMillis, UserId};
-use rusqlite::{OptionalExtension, Row};
 
 use crate::accounts::role;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;

@@ -9,16 +9,17 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use model::{ServerEpoch, UnixMillis};
-use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags, OptionalExtension};
-use tokio::sync::oneshot;
+use opamp_proto::InstanceUid;
+use tokio::sync::{Notify, oneshot};
 
 use crate::error::StoreError;
-use crate::migrate;
+use crate::open::{self, Opened};
 use crate::options::{OpenOptions, Purpose};
+use crate::postgres::{self, Role, Session, Target};
 use crate::queue::Queue;
 use crate::reader::{self, ReadQueue, Reader};
-use crate::writer::{self, Call, Db, Durability, WriteQueue};
+use crate::sql::Connection;
+use crate::writer::{self, Call, Db, Durability, Kind, WriteQueue};
 
 /// The database. Cloning gives another handle on the same one; when the last is dropped, or on
 /// [`Store::close`], what is queued is still written and the threads end.
@@ -30,6 +31,12 @@ pub struct Store {
 struct Inner {
     writes: WriteQueue,
     reads: ReadQueue,
+    /// Leases and notices. On SQLite this is `reads`.
+    urgent: ReadQueue,
+    /// `None` on SQLite.
+    target: Option<Arc<Target>>,
+    notifications: Arc<Notify>,
+    stop_listening: Arc<Notify>,
     running: Mutex<Running>,
     epoch: ServerEpoch,
     path: PathBuf,
@@ -47,7 +54,7 @@ struct Running {
 
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Store").field("path", &self.inner.path).field("epoch", &self.inner.epoch).finish()
+        f.debug_struct("Store").field("location", &self.location()).field("epoch", &self.inner.epoch).finish()
     }
 }
 
@@ -55,47 +62,61 @@ impl Store {
     /// Opens the database, makes it or upgrades its schema, and starts the threads. `now` dates an upgrade,
     /// a back-up and the server's start. Blocks; call it before the runtime starts or on a blocking thread.
     pub fn open(options: OpenOptions, now: UnixMillis) -> Result<Self, StoreError> {
-        let path = options.path.clone();
-        Self::try_open(options, now).map_err(|error| error.of(&path))
+        let Some(url) = &options.database_url else {
+            let opened = open::sqlite(&options, now).map_err(|error| error.of(&options.path))?;
+            return Self::start(&options, opened, None);
+        };
+        let target = Target::new(url)?;
+        postgres::off_runtime(|| Self::start(&options, open::postgres(&target, &options, now)?, Some(target)))
     }
 
-    fn try_open(options: OpenOptions, now: UnixMillis) -> Result<Self, StoreError> {
-        let lock = match options.purpose {
-            Purpose::Serve => Some(lock(&options.path)?),
-            Purpose::Administer => None,
-        };
-        let conn = open_writer(&options)?;
-        migrate::run(&conn, &options, now)?;
-        let epoch = server_epoch(&conn, options.purpose, now)?;
-        let writes: WriteQueue = Arc::new(Queue::new());
-        let reads: ReadQueue = Arc::new(Queue::new());
-        let mut threads = Vec::new();
-        for index in 0..options.readers.max(1) {
-            let reader = Reader::open(&options.path, options.busy_timeout, epoch)?;
-            let queue = Arc::clone(&reads);
-            threads.push(spawn(&options.path, format!("store-read-{index}"), move || {
-                reader::run(&reader, &queue)
-            })?);
-        }
-        let queue = Arc::clone(&writes);
+    fn start(options: &OpenOptions, opened: Opened, target: Option<Arc<Target>>) -> Result<Self, StoreError> {
+        let Opened { epoch, writer, readers, lock } = opened;
         let serves = options.purpose == Purpose::Serve;
-        // Until the writer has looked, nobody knows.
-        let behind = Arc::new(AtomicBool::new(serves));
-        let tell = Arc::clone(&behind);
-        threads.push(spawn(&options.path, "store-write".to_owned(), move || {
-            let _abandon = Abandon(&queue);
-            writer::run(&conn, epoch, &queue, serves.then_some(&tell));
-        })?);
+        let reads: ReadQueue = Arc::new(Queue::new());
         let inner = Inner {
-            writes,
+            writes: Arc::new(Queue::new()),
+            urgent: if target.is_some() { Arc::new(Queue::new()) } else { Arc::clone(&reads) },
             reads,
-            running: Mutex::new(Running { threads, lock }),
+            target,
+            notifications: Arc::default(),
+            stop_listening: Arc::default(),
+            running: Mutex::new(Running { threads: Vec::new(), lock }),
             epoch: ServerEpoch(epoch),
-            path: options.path,
+            path: options.path.clone(),
             busy_timeout: options.busy_timeout,
-            behind,
+            // Until the writer has looked, nobody knows.
+            behind: Arc::new(AtomicBool::new(serves)),
         };
+        for (index, conn) in readers.into_iter().enumerate() {
+            let queue = Arc::clone(&inner.reads);
+            inner.spawn(format!("store-read-{index}"), move || reader::run(&Reader { conn }, &queue))?;
+        }
+        let (queue, tell) = (Arc::clone(&inner.writes), Arc::clone(&inner.behind));
+        inner.spawn("store-write".to_owned(), move || {
+            let _abandon = Abandon(&queue);
+            writer::run(&writer, epoch, &queue, serves.then_some(&tell));
+        })?;
+        if let Some(target) = &inner.target {
+            let (conn, queue) = (Session::connection(target, Role::Lease)?, Arc::clone(&inner.urgent));
+            inner.spawn("store-lease".to_owned(), move || reader::run(&Reader { conn }, &queue))?;
+        }
+        if let Some(target) = inner.target.as_ref().filter(|_| serves) {
+            let session = Session::new(target, Role::Listen(Arc::clone(&inner.notifications)))?;
+            let stop = Arc::clone(&inner.stop_listening);
+            inner.spawn("store-listen".to_owned(), move || crate::cluster::listen(&session, &stop))?;
+        }
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Whether other servers can use the same database, which is so on PostgreSQL.
+    pub fn is_shared(&self) -> bool {
+        self.inner.target.is_some()
+    }
+
+    /// The database's path, or its URL without the password.
+    pub fn location(&self) -> String {
+        self.target().map_or_else(|| self.path().display().to_string(), |target| target.location.clone())
     }
 
     /// The number of this server's start; of the last start when opened to administer.
@@ -103,16 +124,16 @@ impl Store {
         self.inner.epoch
     }
 
-    /// Where the database is.
+    /// The SQLite file. On PostgreSQL it does not exist.
     pub fn path(&self) -> &Path {
         &self.inner.path
     }
 
-    /// Bytes that the disk with the database has left for this process.
+    /// Bytes that the disk with [`Store::path`] has left for this process.
     pub async fn free_space(&self) -> Result<u64, StoreError> {
-        self.read(|reader| {
-            let path = Path::new(reader.conn.path().unwrap_or_default());
-            let directory = path.parent().unwrap_or(path);
+        let path = Path::new(".").join(self.path());
+        self.read(move |_| {
+            let directory = path.parent().unwrap_or(&path);
             let disk = nix::sys::statvfs::statvfs(directory).map_err(|error| StoreError::File {
                 action: "get the free space of",
                 path: directory.to_owned(),
@@ -142,23 +163,28 @@ impl Store {
         T: Send + 'static,
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
-        self.call(durability, weight, false, body).await
+        self.call(durability, weight, Kind::Other, body).await
     }
 
-    /// The same, durably, for calls that leave the index of attributes to a later transaction.
-    pub(crate) async fn write_ahead_of_index<T, F>(&self, weight: usize, body: F) -> Result<T, StoreError>
+    /// The same, durably, for enrolments. `applicant` names the agent of a call that admits one.
+    pub(crate) async fn write_ahead_of_index<T, F>(
+        &self,
+        weight: usize,
+        applicant: Option<InstanceUid>,
+        body: F,
+    ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
-        self.call(Durability::Durable, weight, true, body).await
+        self.call(Durability::Durable, weight, Kind::Enrolment(applicant), body).await
     }
 
     async fn call<T, F>(
         &self,
         durability: Durability,
         weight: usize,
-        ahead_of_index: bool,
+        kind: Kind,
         body: F,
     ) -> Result<T, StoreError>
     where
@@ -166,14 +192,7 @@ impl Store {
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
         let (reply, answer) = oneshot::channel();
-        self.inner.writes.push(Box::new(Call {
-            durability,
-            weight,
-            ahead_of_index,
-            body,
-            value: None,
-            reply,
-        }));
+        self.inner.writes.push(Box::new(Call { durability, weight, kind, body, value: None, reply }));
         answer.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.of(self.path()))
     }
 
@@ -187,8 +206,25 @@ impl Store {
             // Any write brings the index up to date. If it fails, what is there can be read all the same.
             let _ = self.write(Durability::Behind, 1, |_| Ok(())).await;
         }
+        self.run_on(&self.inner.reads, body).await
+    }
+
+    /// Runs a body outside any transaction, on PostgreSQL on a connection that lists and writes cannot hold up.
+    pub(crate) async fn run_urgent<T, F>(&self, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Connection) -> Result<T, StoreError> + Send + 'static,
+    {
+        self.run_on(&self.inner.urgent, move |reader| body(&reader.conn)).await
+    }
+
+    async fn run_on<T, F>(&self, queue: &ReadQueue, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
+    {
         let (reply, answer) = oneshot::channel();
-        self.inner.reads.push(Box::new(move |reader: &Reader| {
+        queue.push(Box::new(move |reader: &Reader| {
             // Who asked may have gone.
             let _ = reply.send(body(reader));
         }));
@@ -202,7 +238,7 @@ impl Store {
         F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
     {
         self.read(move |reader| {
-            let _snapshot = reader.conn.unchecked_transaction()?;
+            let _snapshot = reader.conn.snapshot()?;
             body(reader)
         })
         .await
@@ -211,12 +247,30 @@ impl Store {
     pub(crate) fn busy_timeout(&self) -> Duration {
         self.inner.busy_timeout
     }
+
+    pub(crate) fn target(&self) -> Option<&Arc<Target>> {
+        self.inner.target.as_ref()
+    }
+
+    pub(crate) fn notifications(&self) -> &Notify {
+        &self.inner.notifications
+    }
 }
 
 impl Inner {
+    fn spawn(&self, name: String, body: impl FnOnce() + Send + 'static) -> Result<(), StoreError> {
+        let thread = std::thread::Builder::new().name(name).spawn(body).map_err(|source| {
+            StoreError::File { action: "start a thread for", path: self.path.clone(), source }
+        })?;
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).threads.push(thread);
+        Ok(())
+    }
+
     fn close(&self) {
         self.writes.close();
         self.reads.close();
+        self.urgent.close();
+        self.stop_listening.notify_one();
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         for thread in running.threads.drain(..) {
             if thread.join().is_err() {
@@ -242,81 +296,6 @@ impl Drop for Abandon<'_> {
     }
 }
 
-fn spawn(
-    path: &Path,
-    name: String,
-    body: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<()>, StoreError> {
-    std::thread::Builder::new().name(name).spawn(body).map_err(|source| StoreError::File {
-        action: "start a thread for",
-        path: path.to_owned(),
-        source,
-    })
-}
-
-/// The lock lies beside the database: SQLite's own locks on the file itself must not be disturbed.
-fn lock(path: &Path) -> Result<File, StoreError> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".lock");
-    let lock_path = PathBuf::from(name);
-    let failed = |source| StoreError::File { action: "lock", path: lock_path.clone(), source };
-    let file = File::options().create(true).truncate(false).write(true).open(&lock_path).map_err(failed)?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(std::fs::TryLockError::WouldBlock) => Err(StoreError::InUse { path: path.to_owned() }),
-        Err(std::fs::TryLockError::Error(source)) => Err(failed(source)),
-    }
-}
-
-/// The log is carried over into the database every 12,000 pages (48 MB): a page that changes often is then carried
-/// once for many changes. It stays below 64 MiB between bursts.
-fn open_writer(options: &OpenOptions) -> Result<Connection, StoreError> {
-    let flags =
-        OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let conn = Connection::open_with_flags(&options.path, flags)?;
-    conn.busy_timeout(options.busy_timeout)?;
-    // Plans do not depend on bound values. Without this SQLite compiles a statement anew whenever a value is bound
-    // that might matter to its plan: a quarter of what enrolling an agent cost.
-    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-    migrate::check_ours(&conn, &options.path)?;
-    conn.execute_batch(
-        "PRAGMA journal_mode = WAL;
-         PRAGMA synchronous = NORMAL;
-         PRAGMA foreign_keys = ON;
-         PRAGMA cache_size = -4096;
-         PRAGMA temp_store = MEMORY;
-         PRAGMA wal_autocheckpoint = 12000;
-         PRAGMA journal_size_limit = 67108864;",
-    )?;
-    if let Some(bytes) = options.max_size {
-        let page = conn.query_row("PRAGMA page_size", [], |row| row.get::<_, u32>(0))?;
-        let pages = (bytes / u64::from(page.max(1))).clamp(1, u64::from(u32::MAX >> 1));
-        conn.query_row(&format!("PRAGMA max_page_count = {pages}"), [], |_| Ok(()))?;
-    }
-    Ok(conn)
-}
-
-/// A server takes the next number; who administers reads the last.
-fn server_epoch(conn: &Connection, purpose: Purpose, now: UnixMillis) -> Result<u64, StoreError> {
-    let epoch = match purpose {
-        Purpose::Serve => {
-            conn.execute_batch("PRAGMA synchronous = FULL")?;
-            let epoch = conn.query_row(
-                "INSERT INTO server_start (epoch, started_at, alive_at)
-                 SELECT coalesce(max(epoch), 0) + 1, ?1, ?1 FROM server_start RETURNING epoch",
-                [now.0],
-                |row| row.get::<_, i64>(0),
-            )?;
-            conn.execute_batch("PRAGMA synchronous = NORMAL")?;
-            Some(epoch)
-        }
-        Purpose::Administer => {
-            conn.query_row("SELECT max(epoch) FROM server_start", [], |row| row.get(0)).optional()?.flatten()
-        }
-    };
-    Ok(u64::try_from(epoch.unwrap_or(0)).unwrap_or(0))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -331,7 +310,8 @@ mod tests {
         };
         let counts = store.read_snapshot(move |reader| {
             let before = count(reader)?;
-            Connection::open(path)?.execute("INSERT INTO content_blob VALUES ('a', 'k', 0, x'00')", [])?;
+            rusqlite::Connection::open(path)?
+                .execute("INSERT INTO content_blob VALUES ('a', 'k', 0, x'00')", [])?;
             Ok((before, count(reader)?))
         });
         assert_eq!(counts.await.unwrap(), (0, 0));

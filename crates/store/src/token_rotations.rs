@@ -2,13 +2,14 @@
 
 use model::{CredentialId, TokenHash, UnixMillis};
 use opamp_proto::wire::AgentCapabilities as Bit;
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::audit::{self, AuditEntry};
+use crate::cluster::LIVE;
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
-use crate::value::{self, signed, unsigned};
+use crate::value::{self, unsigned};
 use crate::writer::Durability;
 
 /// A rotation and its progress. Replaced agents and those with a credential of their own are not counted.
@@ -82,12 +83,12 @@ impl Store {
                 "SELECT o.id, o.sha256, n.id, n.label, n.created_at, r.key_id, r.ciphertext,
                      n.revoked_at IS NOT NULL AND (o.revoked_at IS NULL OR n.revoked_at < o.revoked_at),
                      ({agents} = n.id), ({agents} = o.id),
-                     ({agents} = o.id AND (owner_epoch <> ?1 OR disconnected_at IS NOT NULL)),
-                     ({agents} = o.id AND (capabilities & ?2) = 0)
+                     ({agents} = o.id AND (owner_epoch NOT IN {LIVE} OR disconnected_at IS NOT NULL)),
+                     ({agents} = o.id AND (capabilities & ?1) = 0)
                  FROM token_rotation r JOIN credential o ON o.id = r.old_id JOIN credential n ON n.id = r.new_id
                  ORDER BY n.id DESC"
             ))?;
-            let rows = statement.query_map([signed(reader.epoch), Bit::AcceptsOpAmpConnectionSettings as i64], |row| {
+            let rows = statement.query_map([Bit::AcceptsOpAmpConnectionSettings as i64], |row| {
                 let key_id = row.get(5)?;
                 Ok(TokenRotation {
                     old: value::credential_id(row, 0)?, old_hash: TokenHash(row.get(1)?), new: value::credential_id(row, 2)?,

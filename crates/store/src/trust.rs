@@ -7,7 +7,6 @@ mod list;
 use model::trust::{Approval, Csr, Issued, Origin, Policy, Record};
 use model::{TokenHash, UnixMillis};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension, Row};
 
 pub use admit::{Admitted, Applicant, NO_TOKEN};
 pub use authorities::ClientCa;
@@ -15,11 +14,18 @@ pub use list::{TrustCounts, TrustFilter, TrustRow};
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{self, Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
 
 const POLICY: &str = "trust_policy";
+
+const SELECT: &str = "SELECT approval, origin, since, decided_by, predecessor, csr_key, csr_approved, serial
+    FROM agent_trust WHERE uid = ?1";
+const SELECT_CREDENTIALS: &str =
+    "SELECT serial, sha256, issued_at, expires_at, in_use, is_old, ca_id, certificate, csr_key, sealed
+    FROM agent_credential WHERE uid = ?1 ORDER BY serial";
 
 /// Whose a presented certificate or token is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +39,16 @@ pub struct CredentialOwner {
 }
 
 impl Store {
+    /// The agents whose approval changed at or after `at`.
+    pub async fn trust_changed_since(&self, at: UnixMillis) -> Result<Vec<InstanceUid>, StoreError> {
+        self.read(move |reader| {
+            let mut statement =
+                reader.conn.prepare_cached("SELECT uid FROM agent_trust WHERE since >= ?1")?;
+            statement.query_and_then([at.0], |row| value::uid(&row.get::<_, [u8; 16]>(0)?))?.collect()
+        })
+        .await
+    }
+
     /// The trust policy.
     pub async fn trust_policy(&self) -> Result<Policy, StoreError> {
         let Some(text) = self.setting(POLICY).await? else { return Ok(Policy::default()) };
@@ -80,6 +96,7 @@ impl Store {
         change: impl Fn(&mut Record) -> (T, Vec<AuditEntry>) + Send + 'static,
     ) -> Result<Vec<(Record, T)>, StoreError> {
         self.write(Durability::Durable, uids.len(), move |db| {
+            prefetch(db.conn, &uids)?;
             let mut results = Vec::new();
             for uid in &uids {
                 let Some(before) = load_or_implied(db.conn, *uid)? else { continue };
@@ -127,21 +144,15 @@ fn load_or_implied(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>
 }
 
 fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreError> {
-    let mut statement = conn.prepare_cached(
-        "SELECT approval, origin, since, decided_by, predecessor, csr_key, csr_approved, serial
-         FROM agent_trust WHERE uid = ?1",
-    )?;
+    let mut statement = conn.prepare_cached(SELECT)?;
     let mut rows = statement.query([uid.as_bytes()])?;
     let Some(row) = rows.next()? else { return Ok(None) };
-    let mut credentials = conn.prepare_cached(
-        "SELECT serial, sha256, issued_at, expires_at, in_use, is_old, ca_id, certificate, csr_key, sealed
-         FROM agent_credential WHERE uid = ?1 ORDER BY serial",
-    )?;
+    let mut credentials = conn.prepare_cached(SELECT_CREDENTIALS)?;
     Ok(Some(Record {
         uid,
         approval: Approval::parse(&row.get::<_, String>(0)?).ok_or(StoreError::Corrupt("approval"))?,
         origin: Origin::parse(&row.get::<_, String>(1)?).ok_or(StoreError::Corrupt("origin"))?,
-        since: value::millis(row, 2)?,
+        since: value::millis(&row, 2)?,
         decided_by: row.get(3)?,
         predecessor: value::optional_uid(row.get(4)?)?,
         csr: Option::zip(row.get(5)?, row.get(6)?).map(|(key, approved)| Csr { key, approved }),
@@ -150,7 +161,7 @@ fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreErro
     }))
 }
 
-fn issued(row: &Row<'_>) -> rusqlite::Result<Issued> {
+fn issued(row: &Row<'_>) -> sql::Result<Issued> {
     Ok(Issued {
         serial: row.get(0)?,
         fingerprint: value::hash(row, 1)?,
@@ -166,7 +177,10 @@ fn issued(row: &Row<'_>) -> rusqlite::Result<Issued> {
 
 fn save(conn: &Connection, record: &Record) -> Result<(), StoreError> {
     let uid = record.uid.as_bytes();
-    conn.prepare_cached("DELETE FROM agent_trust WHERE uid = ?1")?.execute([uid])?;
+    for sql in [SELECT, SELECT_CREDENTIALS] {
+        conn.prepare_cached(sql)?.invalidate([uid])?;
+    }
+    conn.prepare_cached("DELETE FROM agent_trust WHERE uid = ?1")?.submit([uid])?;
     let (key, approved) = record.csr.as_ref().map(|csr| (&csr.key, csr.approved)).unzip();
     let (approval, origin) = (record.approval.as_str(), record.origin.as_str());
     let predecessor = record.predecessor.as_ref().map(InstanceUid::as_bytes);
@@ -174,7 +188,7 @@ fn save(conn: &Connection, record: &Record) -> Result<(), StoreError> {
         "INSERT INTO agent_trust (uid, approval, origin, since, decided_by, predecessor, csr_key, csr_approved, serial)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
     )?
-    .execute((uid, approval, origin, record.since.0, &record.decided_by, predecessor, key, approved, record.serial))?;
+    .submit((uid, approval, origin, record.since.0, &record.decided_by, predecessor, key, approved, record.serial))?;
     let mut insert = conn.prepare_cached(
         "INSERT INTO agent_credential (uid, serial, sha256, issued_at, expires_at, in_use, is_old, ca_id, certificate,
          csr_key, sealed) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
@@ -183,7 +197,15 @@ fn save(conn: &Connection, record: &Record) -> Result<(), StoreError> {
         let Issued { serial, fingerprint, csr_key, sealed, in_use, old, .. } = one;
         let (ca, pem) = one.certificate.as_ref().map(|(ca, pem)| (ca, pem)).unzip();
         let (from, until) = (one.issued_at.0, one.expires_at.0);
-        insert.execute((uid, serial, fingerprint.0, from, until, in_use, old, ca, pem, csr_key, sealed))?;
+        insert.submit((uid, serial, fingerprint.0, from, until, in_use, old, ca, pem, csr_key, sealed))?;
+    }
+    Ok(())
+}
+
+/// Prepares [`load`] for many agents.
+pub(crate) fn prefetch(conn: &Connection, uids: &[InstanceUid]) -> Result<(), StoreError> {
+    for sql in [SELECT, SELECT_CREDENTIALS] {
+        conn.prepare_cached(sql)?.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
     }
     Ok(())
 }

@@ -2,9 +2,9 @@
 
 use model::{CredentialId, TokenHash, UnixMillis};
 use opamp_proto::InstanceUid;
-use rusqlite::Row;
 
 use crate::error::StoreError;
+use crate::sql::{self, Row};
 
 /// SQL has no unsigned 64 bits: the same bits, read as a signed number.
 pub(crate) const fn signed(number: u64) -> i64 {
@@ -16,19 +16,19 @@ pub(crate) const fn unsigned(number: i64) -> u64 {
     number.cast_unsigned()
 }
 
-pub(crate) fn millis(row: &Row<'_>, column: usize) -> rusqlite::Result<UnixMillis> {
+pub(crate) fn millis(row: &Row<'_>, column: usize) -> sql::Result<UnixMillis> {
     row.get(column).map(UnixMillis)
 }
 
-pub(crate) fn optional_millis(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<UnixMillis>> {
+pub(crate) fn optional_millis(row: &Row<'_>, column: usize) -> sql::Result<Option<UnixMillis>> {
     Ok(row.get::<_, Option<i64>>(column)?.map(UnixMillis))
 }
 
-pub(crate) fn credential_id(row: &Row<'_>, column: usize) -> rusqlite::Result<CredentialId> {
+pub(crate) fn credential_id(row: &Row<'_>, column: usize) -> sql::Result<CredentialId> {
     row.get(column).map(CredentialId)
 }
 
-pub(crate) fn hash(row: &Row<'_>, column: usize) -> rusqlite::Result<TokenHash> {
+pub(crate) fn hash(row: &Row<'_>, column: usize) -> sql::Result<TokenHash> {
     row.get(column).map(TokenHash)
 }
 
@@ -40,14 +40,14 @@ pub(crate) fn optional_uid(bytes: Option<Vec<u8>>) -> Result<Option<InstanceUid>
     bytes.map(|bytes| uid(&bytes)).transpose()
 }
 
-/// A pattern for LIKE with `\` as escape: the text occurs anywhere.
+/// A pattern for LIKE with `\` as escape: the text occurs anywhere in `lower(column)`.
 pub(crate) fn like_pattern(text: &str) -> String {
     let mut pattern = String::from("%");
     for c in text.chars().take(256) {
         if matches!(c, '%' | '_' | '\\') {
             pattern.push('\\');
         }
-        pattern.push(c);
+        pattern.push(c.to_ascii_lowercase());
     }
     pattern.push('%');
     pattern

@@ -2,11 +2,11 @@
 //! reads it.
 
 use model::UnixMillis;
-use rusqlite::{OptionalExtension, Row};
 use serde_json::Value;
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{self, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
@@ -100,7 +100,7 @@ fn told(view: &NewView) -> Option<Value> {
     serde_json::from_str(&view.query).ok()
 }
 
-fn row(row: &Row<'_>) -> rusqlite::Result<ViewRow> {
+fn row(row: &Row<'_>) -> sql::Result<ViewRow> {
     let view = NewView {
         name: row.get(1)?,
         query: row.get(2)?,

@@ -1,12 +1,12 @@
 //! Webhooks and their outbox. [`raise`] queues an event in the transaction of the change that caused it.
 
 use model::UnixMillis;
-use rusqlite::Row;
 use serde_json::Value;
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::{self, Row};
 use crate::store::Store;
 use crate::value::{millis, optional_millis};
 use crate::writer::{Db, Durability};
@@ -233,7 +233,7 @@ impl Store {
     }
 }
 
-fn webhooks(conn: &rusqlite::Connection) -> Result<Vec<Webhook>, StoreError> {
+fn webhooks(conn: &crate::sql::Connection) -> Result<Vec<Webhook>, StoreError> {
     let sql = "SELECT name, origin, events, created_by, created_at FROM webhook ORDER BY name";
     let mut statement = conn.prepare_cached(sql)?;
     let rows = statement.query_map([], |row| {
@@ -261,7 +261,7 @@ fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
     Ok(number)
 }
 
-fn delivery(row: &Row<'_>) -> rusqlite::Result<Delivery> {
+fn delivery(row: &Row<'_>) -> sql::Result<Delivery> {
     Ok(Delivery {
         webhook: row.get(0)?,
         number: row.get(1)?,

@@ -1,16 +1,19 @@
 //! The one thread that writes. It takes what waits in the queue, runs it in one transaction and answers when
 //! that is committed: with an fsync when any of the calls asked to be durable (group commit), else without.
+//! On PostgreSQL every commit is durable, since a server outlives a database crash and would not repeat lost writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rusqlite::Connection;
+use opamp_proto::InstanceUid;
 use tokio::sync::oneshot;
 
 use crate::agents::{Statements, cache::Caches, pending::Pending};
+use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::queue::{Next, Queue};
+use crate::sql::Connection;
 
 /// How much of a machine's crash a write must survive. A crash of the process loses neither kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,25 @@ pub(crate) struct Db<'c> {
     /// Whether all calls of this transaction leave the index to a later one.
     pub(crate) index_later: bool,
     pub(crate) epoch: u64,
+    /// The live epochs, which only this transaction can change.
+    pub(crate) live: Live,
+}
+
+/// What the writer can assume about a call.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    /// May leave the index of attributes to a later transaction. With the agent, if it admits exactly one.
+    Enrolment(Option<InstanceUid>),
+    Other,
+}
+
+impl Kind {
+    const fn applicant(self) -> Option<InstanceUid> {
+        match self {
+            Self::Enrolment(uid) => uid,
+            Self::Other => None,
+        }
+    }
 }
 
 /// A call that waits for the writer.
@@ -38,8 +60,7 @@ pub(crate) trait Job: Send {
     fn durability(&self) -> Durability;
     /// About how many rows it writes.
     fn weight(&self) -> usize;
-    /// Whether it leaves the index of attributes to a later transaction.
-    fn is_ahead_of_index(&self) -> bool;
+    fn kind(&self) -> Kind;
     /// May run again when another call of its group failed.
     fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError>;
     fn answer(self: Box<Self>, failure: Option<StoreError>);
@@ -48,7 +69,7 @@ pub(crate) trait Job: Send {
 pub(crate) struct Call<F, T> {
     pub(crate) durability: Durability,
     pub(crate) weight: usize,
-    pub(crate) ahead_of_index: bool,
+    pub(crate) kind: Kind,
     pub(crate) body: F,
     pub(crate) value: Option<T>,
     pub(crate) reply: oneshot::Sender<Result<T, StoreError>>,
@@ -67,8 +88,8 @@ where
         self.weight
     }
 
-    fn is_ahead_of_index(&self) -> bool {
-        self.ahead_of_index
+    fn kind(&self) -> Kind {
+        self.kind
     }
 
     fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError> {
@@ -98,9 +119,8 @@ pub(crate) type WriteQueue = Arc<Queue<Box<dyn Job>>>;
 /// Runs until the queue is closed and empty. `behind` is true while the index does not know every agent yet; `None`
 /// for who works beside a server, which alone knows that.
 pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Option<&AtomicBool>) {
-    conn.set_prepared_statement_cache_capacity(96);
     let (caches, statements, pending) = (Caches::new(), Statements::new(conn), Pending::default());
-    let db = Db { conn, caches, statements, pending, index_later: false, epoch };
+    let db = Db { conn, caches, statements, pending, index_later: false, epoch, live: Live::default() };
     let mut writer = Writer { db, synchronous: Durability::Behind, behind };
     writer.load_pending();
     writer.tell();
@@ -151,6 +171,13 @@ impl Writer<'_> {
                 self.tell();
                 group.into_iter().for_each(|job| job.answer(None));
             }
+            // Retrying would only repeat the wait, or a commit whose outcome is unknown.
+            Err(StoreError::Unavailable(error)) => {
+                group.into_iter().for_each(|job| job.answer(Some(StoreError::Unavailable(error.clone()))));
+            }
+            Err(StoreError::Evicted) => {
+                group.into_iter().for_each(|job| job.answer(Some(StoreError::Evicted)))
+            }
             Err(error) if group.len() == 1 => {
                 if let Some(job) = group.pop() {
                     job.answer(Some(error));
@@ -163,18 +190,50 @@ impl Writer<'_> {
     fn transaction(&mut self, group: &mut [Box<dyn Job>]) -> Result<(), StoreError> {
         let durability = group.iter().map(|job| job.durability()).max().unwrap_or(Durability::Behind);
         self.set_synchronous(durability)?;
-        self.db.index_later = !group.is_empty() && group.iter().all(|job| job.is_ahead_of_index());
+        // Other servers could not bring this one's deferred index up to date.
+        let is_shared = self.db.conn.is_postgres();
+        self.db.index_later = !is_shared
+            && !group.is_empty()
+            && group.iter().all(|job| matches!(job.kind(), Kind::Enrolment(_)));
         self.db.pending.credential_changed();
-        self.db.conn.execute_batch("BEGIN IMMEDIATE")?;
+        self.db.caches.begin(is_shared);
+        self.db.conn.begin_write()?;
         let outcome = self
-            .flush()
-            .and_then(|()| group.iter_mut().try_for_each(|job| job.run(&mut self.db)))
+            .check_fence()
             .and_then(|()| self.flush())
-            .and_then(|()| self.db.conn.execute_batch("COMMIT").map_err(StoreError::from));
+            .and_then(|()| self.run_jobs(group))
+            .and_then(|()| self.flush())
+            .and_then(|()| Ok(self.db.conn.commit()?));
         if outcome.is_err() {
             self.roll_back();
         }
         outcome
+    }
+
+    /// Fails if this server was evicted. An administrator has no epoch of its own.
+    fn check_fence(&mut self) -> Result<(), StoreError> {
+        self.db.live = Live::load(self.db.conn)?;
+        if self.behind.is_none() || self.db.live.contains(self.db.epoch) {
+            Ok(())
+        } else {
+            Err(StoreError::Evicted)
+        }
+    }
+
+    /// Consecutive admissions share their lookups.
+    fn run_jobs(&mut self, group: &mut [Box<dyn Job>]) -> Result<(), StoreError> {
+        for jobs in group
+            .chunk_by_mut(|one, next| one.kind().applicant().is_some() && next.kind().applicant().is_some())
+        {
+            if jobs.len() > 1 && self.db.conn.is_postgres() {
+                let uids: Vec<_> = jobs.iter().filter_map(|job| job.kind().applicant()).collect();
+                crate::trust::prefetch(self.db.conn, &uids)?;
+                crate::agents::prefetch::bindings(&mut self.db, uids.into_iter())?;
+            }
+            jobs.iter_mut().try_for_each(|job| job.run(&mut self.db))?;
+            self.db.conn.clear_prefetched();
+        }
+        Ok(())
     }
 
     /// Does what was left to be done, unless this transaction leaves it too.
@@ -216,7 +275,7 @@ impl Writer<'_> {
 
     /// SQLite takes the setting only between transactions.
     fn set_synchronous(&mut self, durability: Durability) -> Result<(), StoreError> {
-        if self.synchronous != durability {
+        if self.synchronous != durability && !self.db.conn.is_postgres() {
             let level = match durability {
                 Durability::Behind => "NORMAL",
                 Durability::Durable => "FULL",
@@ -231,11 +290,9 @@ impl Writer<'_> {
     fn roll_back(&mut self) {
         self.db.caches = Caches::new();
         self.db.pending = Pending::default();
-        if !self.db.conn.is_autocommit()
-            && let Err(error) = self.db.conn.execute_batch("ROLLBACK")
-        {
-            tracing::error!(error = &error as &dyn std::error::Error, "rollback failed");
+        self.db.conn.rollback();
+        if !self.db.conn.is_postgres() {
+            self.load_pending();
         }
-        self.load_pending();
     }
 }

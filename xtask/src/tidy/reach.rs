@@ -33,6 +33,7 @@ struct Home {
 
 const HOMES: &[Home] = &[
     Home { dependency: "rusqlite", crates: &["store"], why: "only store speaks SQL" },
+    Home { dependency: "tokio-postgres", crates: &["store"], why: "only store speaks SQL" },
     Home {
         dependency: "axum",
         crates: &["server-base", "fleet", "hosting", "control-plane"],

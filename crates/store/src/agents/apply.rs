@@ -12,9 +12,11 @@ use super::enrol::{EnrolOutcome, Enrolment};
 use super::hot::Hot;
 use super::labels;
 use super::pending::Pending;
+use super::prefetch;
 use super::replace;
 use super::report::{self, Described};
-use super::write::{AgentWrite, WriteReport};
+use super::write::{AgentWrite, Mark, WriteReport};
+use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::value::signed;
@@ -23,7 +25,8 @@ use crate::writer::{Db, Durability};
 impl Store {
     /// Enrols agents; one outcome for each, in the same order. Durable. Many calls at once share one fsync.
     pub async fn enrol(&self, batch: Vec<Enrolment>) -> Result<Vec<EnrolOutcome>, StoreError> {
-        self.write_ahead_of_index(batch.len(), move |db| {
+        self.write_ahead_of_index(batch.len(), None, move |db| {
+            prefetch::bindings(db, batch.iter().map(|enrolment| enrolment.first.uid))?;
             batch.iter().map(|enrolment| enrol(db, enrolment)).collect()
         })
         .await
@@ -46,6 +49,7 @@ impl Store {
             // Neighbours share pages. A stable order: writes of one agent stay in theirs.
             let mut sorted: Vec<&AgentWrite> = batch.iter().map(Arc::as_ref).collect();
             sorted.sort_by_key(|write| write.uid);
+            prefetch::writes(db, &sorted)?;
             sorted.into_iter().try_for_each(|write| apply(db, &mut report, write))?;
             report.replaced = Pending::flush(db)?;
             Ok(report)
@@ -77,7 +81,7 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
     match db.statements.binding_of(first.uid)? {
         Some(binding) if binding.credential == *credential => Ok(EnrolOutcome::Known),
         Some(binding) if crate::token_rotations::links(db.conn, binding.credential, *credential)? => {
-            db.statements.rebind.get()?.execute((first.uid.as_bytes(), credential.0, now.0))?;
+            db.statements.rebind_agent(first.uid, *credential, *now)?;
             Ok(EnrolOutcome::Rebound { from: binding.credential })
         }
         Some(binding) if !binding.revoked => {
@@ -85,7 +89,7 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
         }
         _ if validity == Validity::KnownAgentsOnly => Ok(EnrolOutcome::Expired),
         Some(binding) => {
-            db.statements.rebind.get()?.execute((first.uid.as_bytes(), credential.0, now.0))?;
+            db.statements.rebind_agent(first.uid, *credential, *now)?;
             Ok(EnrolOutcome::Rebound { from: binding.credential })
         }
         None => insert(db, *credential, *now, first).map(|()| EnrolOutcome::Enrolled),
@@ -115,8 +119,8 @@ pub(crate) fn insert(
     let facts = attributes::short_facts(&attributes);
     let mut hot = Hot::new(first.epoch, first.last_seen);
     hot.take(first);
-    db.statements.insert_agent(first.uid, (credential, now), &hot, &facts)?;
-    let id = db.conn.last_insert_rowid();
+    let id = db.caches.next_agent_id(db.conn)?;
+    db.statements.insert_agent((id, first.uid), (credential, now), &hot, &facts)?;
     report::insert(db, id, &first.parts)?;
     if db.index_later {
         Pending::defer(db, id)?;
@@ -141,7 +145,7 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
         report.unchanged += 1;
         return Ok(());
     }
-    if report::put_only_status(db, write)? {
+    if !db.conn.is_postgres() && report::put_only_status(db, write)? {
         report.written += 1;
         return Ok(());
     }
@@ -149,8 +153,11 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
         report.unknown.push(write.uid);
         return Ok(());
     };
-    if stored.hot.epoch > write.epoch {
+    if is_stale(write, &stored.hot, &db.live) {
         report.stale += 1;
+        if stored.hot.epoch.server != write.epoch.server {
+            report.superseded.push((write.uid, write.epoch));
+        }
         return Ok(());
     }
     let mut next = stored.hot.clone();
@@ -172,6 +179,29 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
     }
     report.written += 1;
     Ok(())
+}
+
+/// Whether a write is of a session that another has succeeded. One server numbers its sessions; between live servers,
+/// the later contact with the agent wins.
+fn is_stale(write: &AgentWrite, stored: &Hot, live: &Live) -> bool {
+    let (writer, owner) = (write.epoch.server, stored.epoch.server);
+    if writer == owner {
+        return write.epoch < stored.epoch;
+    }
+    let is_owner_live = live.contains(owner.0);
+    if !is_owner_live && writer > owner {
+        return false;
+    }
+    let takes_over = match &write.session {
+        // The second condition holds however much the servers' clocks differ.
+        Some(session) => {
+            let is_free = !is_owner_live || stored.disconnected_at.is_some();
+            session.since.0 >= stored.connected_since
+                || (is_free && !matches!(write.mark, Some(Mark::Disconnected(_))))
+        }
+        None => !write.parts.is_empty() && write.last_seen.0 > stored.last_seen.0.max(stored.connected_since),
+    };
+    !(takes_over && live.contains(writer.0))
 }
 
 /// Writes parts that differ from the stored ones; whether any did.

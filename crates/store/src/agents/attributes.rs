@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use model::{AgentFacts, AttributeValue, Attributes};
 use opamp_proto::hash::sha256;
 use opamp_proto::wire::{AgentDescription, Message as _};
-use rusqlite::OptionalExtension;
 
 use super::posting::{Chunk, chunk_of};
 use super::statements::Statements;
 use crate::error::StoreError;
+use crate::sql::{OptionalExtension, Statement};
 
 /// The longest value that the index holds as it is, in bytes. PostgreSQL's limit for a row of an index is 2,700.
 const MAX_VALUE: usize = 256;
@@ -101,6 +101,13 @@ impl IndexChanges {
 
     /// Makes the changes. Those of one agent keep their order.
     pub(super) fn write(&mut self, statements: &mut Statements<'_>) -> Result<(), StoreError> {
+        let rows = self.0.iter().flat_map(|(key, values)| {
+            values.iter().flat_map(move |(value, changes)| {
+                let chunks = changes.chunk_by(|(one, _), (other, _)| chunk_of(*one) == chunk_of(*other));
+                chunks.map(move |changes| (key, value, chunk_of(changes[0].0)))
+            })
+        });
+        statements.select_posting.get()?.prefetch(rows)?;
         let mut keys: Vec<_> = self.0.drain().collect();
         keys.sort_unstable_by_key(|(key, _)| *key);
         for (key, values) in keys {
@@ -126,9 +133,10 @@ fn write_chunk(
 ) -> Result<(), StoreError> {
     let Some((agent, _)) = changes.first() else { return Ok(()) };
     let number = chunk_of(*agent);
-    if let [(agent, Change::Add)] = changes {
+    if let [(agent, Change::Add)] = changes
+        && let insert @ Statement::Sqlite(_) = statements.insert_posting.get()?
+    {
         // Most values of a new agent's own are new: one statement instead of two.
-        let insert = statements.insert_posting.get()?;
         if insert.execute((key, value, number, Chunk::encode_one(*agent)))? == 1 {
             return Ok(());
         }
@@ -152,9 +160,9 @@ fn write_chunk(
         }
     }
     if chunk.is_empty() {
-        statements.delete_posting.get()?.execute((key, value, number))?;
+        statements.delete_posting.get()?.submit((key, value, number))?;
     } else {
-        statements.update_posting.get()?.execute((key, value, number, chunk.encode()))?;
+        statements.update_posting.get()?.submit((key, value, number, chunk.encode()))?;
     }
     Ok(())
 }

@@ -6,11 +6,11 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{AgentCapabilities, AvailableComponents, Message};
-use rusqlite::{Connection, OptionalExtension};
 
 use super::preview::PreviewQuery;
 use super::select::Selected;
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
@@ -59,7 +59,8 @@ impl Store {
         content: Vec<u8>,
     ) -> Result<Vec<Vec<u8>>, StoreError> {
         self.write(Durability::Behind, 1, move |db| {
-            let sql = "INSERT INTO component_set (hash, content) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
+            let sql = "INSERT INTO component_set (id, hash, content)
+                       VALUES ((SELECT coalesce(max(id), 0) + 1 FROM component_set), ?1, ?2) ON CONFLICT DO NOTHING";
             db.conn.execute(sql, (&hash, &content))?;
             let mut evict = db.conn.prepare_cached(
                 "DELETE FROM component_set WHERE id <= (SELECT max(id) FROM component_set) - ?1 RETURNING hash",

@@ -22,19 +22,20 @@ impl Store {
     pub async fn version_counts(&self, limit: u32) -> Result<Vec<VersionCount>, StoreError> {
         self.read(move |reader| {
             // Counted here: SQLite would sort a row for each agent, which takes it three times as long.
-            let mut statement = reader
-                .conn
-                .prepare_cached("SELECT name, version FROM agent NOT INDEXED WHERE replaced_by IS NULL")?;
+            let mut statement = reader.conn.prepare_cached(reader.conn.dialect(
+                "SELECT name, version, 1 FROM agent NOT INDEXED WHERE replaced_by IS NULL",
+                "SELECT name, version, count(*) FROM agent WHERE replaced_by IS NULL GROUP BY name, version",
+            ))?;
             let mut found: HashMap<String, HashMap<String, u64>> = HashMap::new();
             let mut rows = statement.query([])?;
             while let Some(row) = rows.next()? {
-                let text = |column| Ok::<_, rusqlite::Error>(row.get_ref(column)?.as_str()?);
-                let (name, version) = (text(0)?, text(1)?);
+                let text = |column| Ok::<_, crate::sql::Error>(row.get_ref(column)?.as_str()?);
+                let (name, version, count) = (text(0)?, text(1)?, value::unsigned(row.get(2)?));
                 match found.get_mut(name).and_then(|versions| versions.get_mut(version)) {
-                    Some(agents) => *agents += 1,
+                    Some(agents) => *agents += count,
                     None => {
                         let versions = found.entry(name.to_owned()).or_default();
-                        versions.insert(version.to_owned(), 1);
+                        versions.insert(version.to_owned(), count);
                     }
                 }
             }
@@ -61,7 +62,7 @@ impl Store {
             let pattern = value::like_pattern(&begin);
             let pattern = pattern.strip_prefix('%').unwrap_or(&pattern);
             let mut statement = reader.conn.prepare_cached(
-                "SELECT k.name FROM attribute_key k WHERE k.name LIKE ?1 ESCAPE '\\'
+                "SELECT k.name FROM attribute_key k WHERE lower(k.name) LIKE ?1 ESCAPE '\\'
                      AND EXISTS (SELECT 1 FROM agent_attribute a WHERE a.key_id = k.id)
                  ORDER BY k.name LIMIT ?2",
             )?;

@@ -2,14 +2,14 @@
 
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension};
 
 use super::pending::Pending;
 use super::{attributes, labels};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
-use crate::value::{self, signed};
+use crate::value::{self, unsigned};
 use crate::writer::{Db, Durability};
 
 /// What became of a wish to forget an agent.
@@ -36,7 +36,7 @@ impl Store {
                 .optional()?;
             match found {
                 None => Ok(Forgotten::Unknown),
-                Some((_, owner, None)) if owner == signed(db.epoch) => Ok(Forgotten::Connected),
+                Some((_, owner, None)) if db.live.contains(unsigned(owner)) => Ok(Forgotten::Connected),
                 Some((id, ..)) => {
                     remove(db, &[(id, uid)])?;
                     audit::record(db, &entry)?;
@@ -75,16 +75,17 @@ impl Store {
 
 /// An agent of an older start of a server ended when that start was last alive, or was heard later.
 fn expired(db: &Db<'_>, before: UnixMillis, limit: u32) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
-    let mut statement = db.conn.prepare_cached(
+    let mut statement = db.conn.prepare_cached(&format!(
         "SELECT id, uid FROM (
              SELECT a.id, a.uid, CASE
                  WHEN a.disconnected_at IS NOT NULL THEN a.disconnected_at
-                 WHEN a.owner_epoch = ?1 THEN NULL
+                 WHEN a.owner_epoch IN {} THEN NULL
                  ELSE max(a.last_seen, coalesce(s.alive_at, a.last_seen)) END AS ended
              FROM agent a LEFT JOIN server_start s ON s.epoch = a.owner_epoch) AS gone
-         WHERE ended < ?2 ORDER BY ended, id LIMIT ?3",
-    )?;
-    let mut rows = statement.query((signed(db.epoch), before.0, limit))?;
+         WHERE ended < ?1 ORDER BY ended, id LIMIT ?2",
+        db.live
+    ))?;
+    let mut rows = statement.query((before.0, limit))?;
     let mut expired = Vec::new();
     while let Some(row) = rows.next()? {
         expired.push((row.get(0)?, value::uid(&row.get::<_, [u8; 16]>(1)?)?));
@@ -106,7 +107,7 @@ fn remove(db: &mut Db<'_>, agents: &[(i64, InstanceUid)]) -> Result<(), StoreErr
 /// Removes the row, and what its neighbours in a line of replacements say of it.
 fn remove_row(conn: &Connection, uid: InstanceUid) -> Result<(), StoreError> {
     for sql in ["DELETE FROM agent_override WHERE uid = ?1", "DELETE FROM assignment_grant WHERE uid = ?1"] {
-        conn.prepare_cached(sql)?.execute([uid.as_bytes()])?;
+        conn.prepare_cached(sql)?.submit([uid.as_bytes()])?;
     }
     let (by, of) = conn
         .prepare_cached("DELETE FROM agent WHERE uid = ?1 RETURNING replaced_by, replaces")?
@@ -140,7 +141,7 @@ fn remove_report(db: &mut Db<'_>, id: i64) -> Result<(), StoreError> {
     for blob in blobs.into_iter().flatten() {
         db.conn
             .prepare_cached("INSERT INTO blob_unused (id) VALUES (?1) ON CONFLICT DO NOTHING")?
-            .execute([blob])?;
+            .submit([blob])?;
     }
     let attributes = attributes::decode(description.as_deref());
     for (key, value) in attributes::index_rows(&attributes) {
@@ -165,7 +166,7 @@ fn sweep(conn: &Connection, limit: u32) -> Result<usize, StoreError> {
         if !used {
             removed += conn.prepare_cached("DELETE FROM blob WHERE id = ?1")?.execute([id])?;
         }
-        conn.prepare_cached("DELETE FROM blob_unused WHERE id = ?1")?.execute([id])?;
+        conn.prepare_cached("DELETE FROM blob_unused WHERE id = ?1")?.submit([id])?;
     }
     Ok(removed)
 }

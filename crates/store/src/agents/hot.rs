@@ -73,7 +73,7 @@ impl Hot {
     pub(super) fn take(&mut self, write: &AgentWrite) {
         let AgentWrite { uid: _, epoch, last_seen: _, sequence_num, capabilities, session, mark, parts } =
             write;
-        if self.epoch < *epoch {
+        if self.epoch != *epoch {
             self.epoch = *epoch;
             // Marks of an older session say nothing of this one.
             (self.silent_since, self.disconnected_at) = (None, None);

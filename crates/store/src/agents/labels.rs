@@ -6,7 +6,6 @@ use std::collections::HashMap;
 
 use model::{LabelChange, Labels, Selector};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension};
 use serde_json::json;
 
 use super::attributes;
@@ -14,6 +13,7 @@ use super::select::Selected;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::reader::Reader;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value;
 use crate::version::Expected;
@@ -104,7 +104,7 @@ fn all(reader: &Reader) -> Result<HashMap<InstanceUid, Labels>, StoreError> {
 
 /// The agents that a selector selects, in the order of their rows.
 fn selected(reader: &Reader, selector: &Selector) -> Result<Vec<InstanceUid>, StoreError> {
-    let transaction = reader.conn.unchecked_transaction()?;
+    let transaction = reader.conn.snapshot()?;
     let selected = Selected::of(&transaction, selector)?;
     let mut statement = transaction.prepare_cached("SELECT id, uid FROM agent ORDER BY id")?;
     let mut rows = statement.query([])?;
@@ -119,9 +119,19 @@ fn selected(reader: &Reader, selector: &Selector) -> Result<Vec<InstanceUid>, St
     Ok(uids)
 }
 
+const SELECT: &str = "SELECT key, value FROM agent_label WHERE uid = ?1";
+
+/// Prepares [`of`] for many agents.
+pub(super) fn prefetch<'u>(
+    conn: &Connection,
+    uids: impl Iterator<Item = &'u InstanceUid>,
+) -> Result<(), StoreError> {
+    Ok(conn.prepare_cached(SELECT)?.prefetch(uids.map(|uid| [uid.as_bytes()]))?)
+}
+
 /// The labels of an agent.
 pub(super) fn of(conn: &Connection, uid: InstanceUid) -> Result<Labels, StoreError> {
-    let mut statement = conn.prepare_cached("SELECT key, value FROM agent_label WHERE uid = ?1")?;
+    let mut statement = conn.prepare_cached(SELECT)?;
     let rows = statement.query_map([uid.as_bytes()], |row| Ok((row.get(0)?, row.get(1)?)))?;
     Ok(rows.collect::<Result<_, _>>()?)
 }
@@ -133,8 +143,10 @@ fn label_chunk(
     entry: Option<&AuditEntry>,
 ) -> Result<LabelReport, StoreError> {
     let mut report = LabelReport::default();
+    let mut select = db.conn.prepare_cached("SELECT id FROM agent WHERE uid = ?1")?;
+    select.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
+    prefetch(db.conn, uids.iter())?;
     for uid in uids {
-        let mut select = db.conn.prepare_cached("SELECT id FROM agent WHERE uid = ?1")?;
         let Some(id) = select.query_row([uid.as_bytes()], |row| row.get::<_, i64>(0)).optional()? else {
             continue;
         };
@@ -172,6 +184,7 @@ fn write(
     before: &Labels,
     after: &Labels,
 ) -> Result<(), StoreError> {
+    db.conn.prepare_cached(SELECT)?.invalidate([uid.as_bytes()])?;
     let gone: Vec<_> = before.iter().filter(|(key, value)| after.get(*key) != Some(value)).collect();
     if !gone.is_empty() {
         let description = description(db.conn, id)?;
@@ -181,7 +194,7 @@ fn write(
             if !after.contains_key(key) {
                 let mut delete =
                     db.conn.prepare_cached("DELETE FROM agent_label WHERE uid = ?1 AND key = ?2")?;
-                delete.execute((uid.as_bytes(), key))?;
+                delete.submit((uid.as_bytes(), key))?;
             }
             if said.binary_search(&(key.as_str(), Cow::Borrowed(value.as_str()))).is_err() {
                 let key = db.caches.key_id(db.conn, key)?;
@@ -194,7 +207,7 @@ fn write(
             "INSERT INTO agent_label (uid, key, value) VALUES (?1, ?2, ?3)
              ON CONFLICT (uid, key) DO UPDATE SET value = excluded.value",
         )?;
-        put.execute((uid.as_bytes(), key, value))?;
+        put.submit((uid.as_bytes(), key, value))?;
         let key = db.caches.key_id(db.conn, key)?;
         db.pending.index.add(key, value, id);
     }

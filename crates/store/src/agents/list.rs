@@ -6,7 +6,6 @@ use std::collections::BinaryHeap;
 
 use model::{AgentSummary, ConfigState, ConnectionState};
 use rusqlite::types::{Value, ValueRef};
-use rusqlite::{Connection, params_from_iter};
 
 use super::cursor::{Cursor, Place};
 use super::labels;
@@ -14,13 +13,12 @@ use super::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, 
 use super::row::{self, COLUMNS, FROM};
 use super::search::{self, Search};
 use super::select::Selected;
+use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::reader::Reader;
+use crate::sql::{Connection, params_from_iter};
 use crate::store::Store;
-use crate::value::{signed, unsigned};
-
-/// Up to so many selected agents are looked up one by one; beyond it, reading all rows is quicker.
-const MAX_LOOKUPS: usize = 2000;
+use crate::value::unsigned;
 
 impl Store {
     /// A page of agents. [`StoreError::Cursor`] when the cursor was made for another order.
@@ -39,40 +37,62 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
         return Err(StoreError::Cursor);
     }
     // All that is read is of one moment.
-    let transaction = reader.conn.unchecked_transaction()?;
+    let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
-    let mut best = Best::new(query, limit + 1);
-    scan(reader, query, &mut best)?;
-    let (total, mut places) = (best.total, best.into_places());
+    let live = Live::load(&transaction)?;
+    let (total, mut places) = if transaction.is_postgres() {
+        super::pushdown::page(&transaction, &live, query, limit + 1)?
+    } else {
+        let mut best = Best::new(query, limit + 1);
+        scan(reader, &live, query, &mut best)?;
+        (best.total, best.into_places())
+    };
     let has_more = places.len() > limit;
     places.truncate(limit);
     let last = places.last().filter(|_| has_more).cloned();
     let next = last.map(|(place, id)| Cursor { sort: query.sort, place, id });
-    let items =
-        places.iter().map(|(_, id)| summary(&transaction, *id, reader.epoch)).collect::<Result<_, _>>()?;
-    transaction.commit()?;
-    Ok(AgentPage { items, next, total })
+    Ok(AgentPage { items: summaries(&transaction, &places, &live)?, next, total })
 }
 
-fn summary(conn: &Connection, id: i64, epoch: u64) -> Result<AgentSummary, StoreError> {
-    let mut statement = conn.prepare_cached(&format!("SELECT {COLUMNS} FROM {FROM} WHERE a.id = ?1"))?;
-    let mut summary = statement.query_row([id], |row| Ok(row::summary(row, epoch)))??;
-    summary.labels = labels::of(conn, summary.uid)?;
-    Ok(summary)
+fn summaries(
+    conn: &Connection,
+    places: &[(Place, i64)],
+    live: &Live,
+) -> Result<Vec<AgentSummary>, StoreError> {
+    let mut select = conn.prepare_cached(&format!("SELECT {COLUMNS} FROM {FROM} WHERE a.id = ?1"))?;
+    select.prefetch(places.iter().map(|(_, id)| [id]))?;
+    let summaries = places.iter().map(|(_, id)| select.query_row([id], |row| Ok(row::summary(row, live)))?);
+    let mut summaries = summaries.collect::<Result<Vec<_>, StoreError>>()?;
+    labels::prefetch(conn, summaries.iter().map(|summary| &summary.uid))?;
+    for summary in &mut summaries {
+        summary.labels = labels::of(conn, summary.uid)?;
+    }
+    Ok(summaries)
+}
+
+/// The highest agent id, which is about their number.
+pub(super) fn last_id(conn: &Connection) -> Result<usize, StoreError> {
+    let id: i64 = conn.query_row("SELECT coalesce(max(id), 0) FROM agent", [], |row| row.get(0))?;
+    Ok(usize::try_from(id).unwrap_or(0))
+}
+
+/// Whether looking up the selected agents one by one is quicker than reading all rows.
+pub(super) fn prefers_lookups(selected: usize, last_id: usize) -> bool {
+    selected <= (last_id / 16).max(2000)
 }
 
 /// Shows every agent of the question to `best`.
-fn scan(reader: &Reader, query: &AgentQuery, best: &mut Best<'_>) -> Result<(), StoreError> {
+fn scan(reader: &Reader, live: &Live, query: &AgentQuery, best: &mut Best<'_>) -> Result<(), StoreError> {
     let selected = Selected::of(&reader.conn, &query.selector)?;
-    let mut condition = Condition::of(reader.epoch, query);
+    let mut condition = Condition::of(live, query);
     if let Selected::Only(ids) = &selected
-        && ids.len() <= MAX_LOOKUPS
+        && prefers_lookups(ids.len(), last_id(&reader.conn)?)
     {
         let list: Vec<_> = ids.iter().map(|id| id.to_string()).collect();
         let list = condition.bind(Value::Text(format!("[{}]", list.join(","))));
         condition.and(&format!("a.id IN (SELECT value FROM json_each({list}))"));
     }
-    let key = sort_expression(query.sort.key, reader.epoch);
+    let key = sort_expression(query.sort.key, live);
     let search = Search::of(query);
     let searched = search.as_ref().map_or("", |_| search::COLUMNS);
     let sql = format!("SELECT a.id, {key}{searched} FROM agent a WHERE {}", condition.text);
@@ -84,7 +104,7 @@ fn scan(reader: &Reader, query: &AgentQuery, best: &mut Best<'_>) -> Result<(), 
             continue;
         }
         if let Some(search) = &search
-            && !search.finds(row, 2)?
+            && !search.finds(&row, 2)?
         {
             continue;
         }
@@ -166,7 +186,7 @@ fn compare(value: ValueRef<'_>, place: &Place) -> Result<Ordering, StoreError> {
     }
 }
 
-fn owned(value: ValueRef<'_>) -> Result<Place, StoreError> {
+pub(super) fn owned(value: ValueRef<'_>) -> Result<Place, StoreError> {
     match value {
         ValueRef::Text(text) => Ok(Place::Text(String::from_utf8_lossy(text).into_owned())),
         ValueRef::Integer(number) => Ok(Place::Number(number)),
@@ -175,45 +195,50 @@ fn owned(value: ValueRef<'_>) -> Result<Place, StoreError> {
 }
 
 /// The order in SQL. States and healths have the order of [`SortKey`]'s words.
-fn sort_expression(key: SortKey, epoch: u64) -> String {
+pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
     match key {
         SortKey::Name => "a.name".to_owned(),
         SortKey::LastSeen => "a.last_seen".to_owned(),
         SortKey::ConnectedSince => "a.connected_since".to_owned(),
-        SortKey::Health => "CASE WHEN a.healthy IS NULL THEN 1 WHEN a.healthy THEN 2 ELSE 0 END".to_owned(),
+        SortKey::Health => {
+            "CASE WHEN a.healthy IS NULL THEN 1 WHEN a.healthy = 1 THEN 2 ELSE 0 END".to_owned()
+        }
         SortKey::State => {
-            format!("CASE WHEN NOT ({}) THEN 2 WHEN a.silent_since IS NULL THEN 0 ELSE 1 END", live(epoch))
+            format!(
+                "CASE WHEN NOT ({}) THEN 2 WHEN a.silent_since IS NULL THEN 0 ELSE 1 END",
+                connected(live)
+            )
         }
     }
 }
 
-/// Whether a row's session lasts. The epoch is a number of ours, not a caller's text.
-fn live(epoch: u64) -> String {
-    format!("a.disconnected_at IS NULL AND a.owner_epoch = {}", signed(epoch))
+/// Whether a row's session lasts.
+fn connected(live: &Live) -> String {
+    format!("a.disconnected_at IS NULL AND a.owner_epoch IN {live}")
 }
 
 /// A condition on rows of `agent a`, with the values that are bound to it.
-struct Condition {
-    text: String,
-    values: Vec<Value>,
+pub(super) struct Condition {
+    pub(super) text: String,
+    pub(super) values: Vec<Value>,
 }
 
 impl Condition {
     /// What a question asks for beside its selector.
-    fn of(epoch: u64, query: &AgentQuery) -> Self {
-        let mut condition = Self { text: "1".to_owned(), values: Vec::new() };
+    pub(super) fn of(live: &Live, query: &AgentQuery) -> Self {
+        let mut condition = Self { text: "TRUE".to_owned(), values: Vec::new() };
         if !query.include_replaced {
             condition.and("a.replaced_by IS NULL");
         }
         match query.state {
             None => {}
             Some(ConnectionState::Connected) => {
-                condition.and(&format!("{} AND a.silent_since IS NULL", live(epoch)));
+                condition.and(&format!("{} AND a.silent_since IS NULL", connected(live)));
             }
             Some(ConnectionState::Silent) => {
-                condition.and(&format!("{} AND a.silent_since IS NOT NULL", live(epoch)));
+                condition.and(&format!("{} AND a.silent_since IS NOT NULL", connected(live)));
             }
-            Some(ConnectionState::Disconnected) => condition.and(&format!("NOT ({})", live(epoch))),
+            Some(ConnectionState::Disconnected) => condition.and(&format!("NOT ({})", connected(live))),
         }
         match query.health {
             None => {}
@@ -253,20 +278,20 @@ impl Condition {
         }
     }
 
-    fn and(&mut self, text: &str) {
+    pub(super) fn and(&mut self, text: &str) {
         self.text.push_str(" AND ");
         self.text.push_str(text);
     }
 
     /// Binds a value; the placeholder that stands for it.
-    fn bind(&mut self, value: Value) -> String {
+    pub(super) fn bind(&mut self, value: Value) -> String {
         self.values.push(value);
         format!("?{}", self.values.len())
     }
 }
 
 fn counts(reader: &Reader) -> Result<AgentCounts, StoreError> {
-    let live = live(reader.epoch);
+    let live = connected(&Live::load(&reader.conn)?);
     let sql = format!(
         "SELECT count(*) FILTER (WHERE {live} AND a.silent_since IS NULL),
              count(*) FILTER (WHERE {live} AND a.silent_since IS NOT NULL),

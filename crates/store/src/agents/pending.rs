@@ -10,13 +10,13 @@
 use std::time::{Duration, Instant};
 
 use model::CredentialId;
-use rusqlite::{Connection, OptionalExtension};
 
 use super::attributes::{self, IndexChanges};
 use super::replace::{self, Came};
 use super::statements::CredentialMarks;
 use super::write::Replaced;
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::writer::Db;
 
 /// The setting that says from which row on the index may be incomplete.
@@ -83,7 +83,9 @@ impl Pending {
             }
             db.statements.delete_setting.get()?.execute([UNINDEXED])?;
         }
+        db.conn.clear_prefetched();
         pending.index.write(&mut db.statements)?;
+        replace::prefetch(db, &pending.came, &pending.went)?;
         let mut replaced = Vec::new();
         for came in pending.came {
             replaced.extend(replace::find_predecessor(db, came)?);
@@ -91,6 +93,7 @@ impl Pending {
         for id in pending.went {
             replaced.extend(replace::find_successor(db, id)?);
         }
+        db.conn.clear_prefetched();
         Ok(replaced)
     }
 

@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension, Row};
 
+use crate::cluster::Live;
 use crate::error::StoreError;
+use crate::sql::{self, Connection, OptionalExtension, Row};
 use crate::store::Store;
-use crate::value::{signed, unsigned};
+use crate::value::unsigned;
 use crate::writer::Db;
 
 /// How many agents of an assignment are alike.
@@ -33,17 +34,18 @@ impl Store {
     /// How far the agents of all assignments are.
     pub async fn assignment_counts(&self) -> Result<Vec<AssignmentCount>, StoreError> {
         self.read(|reader| {
-            let mut statement = reader.conn.prepare_cached(
+            let mut statement = reader.conn.prepare_cached(&format!(
                 "SELECT c.assignment_id, c.state, c.revision_id,
-                     a.owner_epoch = ?1 AND a.disconnected_at IS NULL AS connected, count(*),
+                     a.owner_epoch IN {} AND a.disconnected_at IS NULL AS connected, count(*),
                      count(CASE WHEN a.healthy = 0 THEN 1 END)
                  FROM (SELECT agent_id, assignment_id, state, revision_id FROM agent_config
                        UNION ALL SELECT agent_id, assignment_id, state, revision_id FROM agent_slot) c
                  JOIN agent a ON a.id = c.agent_id
                  WHERE c.assignment_id IS NOT NULL AND a.replaced_by IS NULL
                  GROUP BY c.assignment_id, c.state, c.revision_id, connected",
-            )?;
-            let rows = statement.query_map([signed(reader.epoch)], |row| {
+                Live::load(&reader.conn)?
+            ))?;
+            let rows = statement.query_map([], |row| {
                 Ok(AssignmentCount {
                     assignment: AssignmentId(row.get(0)?),
                     state: ConfigState::from_number(row.get(1)?).unwrap_or(ConfigState::Unmanaged),
@@ -68,14 +70,17 @@ impl Store {
     pub async fn config_counts(&self) -> Result<HashMap<ConfigState, u64>, StoreError> {
         self.read(|reader| {
             // Counted here: SQLite would sort a row for each agent.
-            let mut statement = reader.conn.prepare_cached(
-                "SELECT coalesce(c.state, 0) FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
+            let mut statement = reader.conn.prepare_cached(reader.conn.dialect(
+                "SELECT coalesce(c.state, 0), 1 FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
                  WHERE a.replaced_by IS NULL",
-            )?;
+                "SELECT coalesce(c.state, 0), count(*) FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
+                 WHERE a.replaced_by IS NULL GROUP BY 1",
+            ))?;
             let mut counts = HashMap::new();
-            for number in statement.query_map([], |row| row.get(0))? {
-                let state = ConfigState::from_number(number?).unwrap_or(ConfigState::Unmanaged);
-                *counts.entry(state).or_default() += 1;
+            for row in statement.query_map([], |row| Ok((row.get(0)?, unsigned(row.get(1)?))))? {
+                let (number, agents) = row?;
+                let state = ConfigState::from_number(number).unwrap_or(ConfigState::Unmanaged);
+                *counts.entry(state).or_default() += agents;
             }
             Ok(counts)
         })
@@ -134,6 +139,7 @@ impl Store {
         }
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached("SELECT name, host FROM agent WHERE uid = ?1")?;
+            statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
             let mut found = HashMap::with_capacity(uids.len());
             for uid in uids {
                 let name = |row: &Row<'_>| Ok(AgentName { name: row.get(0)?, host: row.get(1)? });
@@ -161,7 +167,7 @@ pub struct AgentName {
 pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Result<(), StoreError> {
     let (assignment, revision) = (new.assignment.map(|id| id.0), new.revision.map(|id| id.0));
     let (state, reason) = (new.state.number(), &new.reason);
-    if revision.is_some() {
+    if revision.is_some() && !db.conn.is_postgres() {
         let to = (uid.as_bytes(), state, assignment, revision, reason);
         if db.statements.move_place.get()?.execute(to)? > 0 {
             return Ok(());
@@ -172,18 +178,19 @@ pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Resul
         Ok((row.get::<_, i64>(0)?, old))
     });
     let Some((id, old)) = found.optional()? else { return Ok(()) };
+    db.statements.select_place.get()?.invalidate([uid.as_bytes()])?;
     match old {
         None => {
             let insert = db.statements.insert_place.get()?;
-            insert.execute((id, state, assignment, revision, reason))?;
+            insert.submit((id, state, assignment, revision, reason))?;
         }
         Some(old) if old == *new => {}
         Some(old) if old.revision == new.revision => {
-            db.statements.update_place_state.get()?.execute((id, state, assignment, reason))?;
+            db.statements.update_place_state.get()?.submit((id, state, assignment, reason))?;
         }
         Some(_) => {
             let update = db.statements.update_place.get()?;
-            update.execute((id, state, assignment, revision, reason))?;
+            update.submit((id, state, assignment, revision, reason))?;
         }
     }
     Ok(())
@@ -199,6 +206,7 @@ fn places(
          JOIN {} c ON c.agent_id = a.id WHERE a.uid = ?1",
         super::slots::table(slot)
     ))?;
+    statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
     let mut found = HashMap::with_capacity(uids.len());
     for uid in uids {
         if let Some(place) = statement.query_row([uid.as_bytes()], |row| place(row, 0)).optional()? {
@@ -209,7 +217,7 @@ fn places(
 }
 
 /// The place in a row that begins with state, assignment, revision and reason.
-pub(super) fn place(row: &Row<'_>, first: usize) -> rusqlite::Result<Place> {
+pub(super) fn place(row: &Row<'_>, first: usize) -> sql::Result<Place> {
     Ok(Place {
         state: ConfigState::from_number(row.get(first)?).unwrap_or(ConfigState::Unmanaged),
         assignment: row.get::<_, Option<i64>>(first + 1)?.map(AssignmentId),

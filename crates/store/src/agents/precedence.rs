@@ -2,13 +2,14 @@
 
 use model::{AssignmentId, Selector, Slot};
 use opamp_proto::AgentCapabilities;
-use rusqlite::Connection;
 
 use super::preview::UNAPPROVED;
 use super::select::Selected;
+use crate::cluster::Live;
 use crate::error::StoreError;
+use crate::sql::Connection;
 use crate::store::Store;
-use crate::value::{signed, unsigned};
+use crate::value::unsigned;
 
 /// The agents that an assignment's selector matches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,8 +45,8 @@ impl Store {
         assignments: Vec<(AssignmentId, Selector)>,
     ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
         self.read(move |reader| {
-            let transaction = reader.conn.unchecked_transaction()?;
-            let mut rows = rows(&transaction, slot, reader.epoch)?;
+            let transaction = reader.conn.snapshot()?;
+            let mut rows = rows(&transaction, slot)?;
             assignments
                 .iter()
                 .map(|(id, selector)| Ok((*id, claim(&Selected::of(&transaction, selector)?, &mut rows))))
@@ -56,13 +57,14 @@ impl Store {
 }
 
 /// Every row number up to the last agent's.
-fn rows(conn: &Connection, slot: Slot, epoch: u64) -> Result<Vec<Row>, StoreError> {
+fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
+    let live = Live::load(conn)?;
     let mut statement = conn.prepare_cached(&format!(
         "SELECT id, CASE WHEN {UNAPPROVED} THEN 0 ELSE capabilities END,
-             owner_epoch = ?2 AND disconnected_at IS NULL
+             owner_epoch IN {live} AND disconnected_at IS NULL
          FROM agent a WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))"
     ))?;
-    let mut found = statement.query((slot != Slot::Config, signed(epoch)))?;
+    let mut found = statement.query([slot != Slot::Config])?;
     let mut rows = Vec::new();
     while let Some(row) = found.next()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);

@@ -8,6 +8,7 @@ use opamp_proto::{AgentCapabilities, InstanceUid};
 
 use super::placing::place;
 use super::select::Selected;
+use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::reader::Reader;
 use crate::store::Store;
@@ -100,7 +101,8 @@ impl Store {
 }
 
 fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError> {
-    let transaction = reader.conn.unchecked_transaction()?;
+    let transaction = reader.conn.snapshot()?;
+    let live = Live::load(&transaction)?;
     let selected = Selected::of(&transaction, &query.selector)?;
     let stronger = query
         .stronger
@@ -127,7 +129,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
         }
         found.matched += 1;
         let is_connected =
-            unsigned(row.get(1)?) == reader.epoch && row.get_ref(2)? == rusqlite::types::ValueRef::Null;
+            live.contains(unsigned(row.get(1)?)) && row.get_ref(2)? == rusqlite::types::ValueRef::Null;
         let capabilities = AgentCapabilities::from_bits(unsigned(row.get(3)?));
         let has = row.get::<_, Option<i64>>(4)?.map(RevisionId);
         let outcome = if pinned.contains(&id) {
@@ -152,7 +154,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     named.truncate(limit);
     found.agents = named
         .into_iter()
-        .map(|(outcome, id)| agent(reader, &table, id, outcome))
+        .map(|(outcome, id)| agent(reader, &live, &table, id, outcome))
         .collect::<Result<_, _>>()?;
     Ok(found)
 }
@@ -187,7 +189,13 @@ fn pinned(reader: &Reader) -> Result<HashSet<i64>, StoreError> {
     Ok(ids.collect::<Result<_, _>>()?)
 }
 
-fn agent(reader: &Reader, table: &str, id: i64, outcome: PreviewOutcome) -> Result<PreviewAgent, StoreError> {
+fn agent(
+    reader: &Reader,
+    live: &Live,
+    table: &str,
+    id: i64,
+    outcome: PreviewOutcome,
+) -> Result<PreviewAgent, StoreError> {
     let mut statement = reader.conn.prepare_cached(&format!(
         "SELECT c.state, c.assignment_id, c.revision_id, c.reason, a.uid, a.name, a.host, a.owner_epoch,
              a.disconnected_at IS NULL, a.capabilities
@@ -196,7 +204,7 @@ fn agent(reader: &Reader, table: &str, id: i64, outcome: PreviewOutcome) -> Resu
     let row = statement.query_row([id], |row| {
         let now = row.get::<_, Option<u8>>(0)?.map(|_| place(row, 0)).transpose()?;
         let uid = row.get::<_, Vec<u8>>(4)?;
-        let is_connected = unsigned(row.get(7)?) == reader.epoch && row.get(8)?;
+        let is_connected = live.contains(unsigned(row.get(7)?)) && row.get(8)?;
         Ok((now, uid, row.get(5)?, row.get(6)?, is_connected, row.get::<_, i64>(9)?))
     })?;
     let (now, uid, name, host, connected, capabilities) = row;

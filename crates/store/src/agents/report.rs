@@ -5,17 +5,18 @@ use model::AgentParts;
 use opamp_proto::Part;
 use opamp_proto::hash::sha256;
 use opamp_proto::wire::{self, Message as _};
+use rusqlite::ToSql;
 use rusqlite::types::ToSqlOutput;
-use rusqlite::{OptionalExtension, ToSql, params};
 
 use super::hot::{MAX_ERROR, RemoteConfigColumns};
 use super::write::AgentWrite;
 use crate::error::StoreError;
+use crate::sql::{OptionalExtension, params};
 use crate::value::signed;
 use crate::writer::Db;
 
 /// Parts that can be long and that many agents can have alike.
-const fn is_bulky(part: Part) -> bool {
+pub(super) const fn is_bulky(part: Part) -> bool {
     match part {
         Part::EffectiveConfig | Part::PackageStatuses | Part::AvailableComponents => true,
         Part::Description
@@ -50,7 +51,7 @@ pub(super) fn insert(db: &mut Db<'_>, id: i64, parts: &AgentParts) -> Result<(),
         columns[part as usize] = column(db, part, bytes)?;
     }
     let [a, b, c, d, e, f, g, h] = columns;
-    db.statements.insert_report.get()?.execute(params![id, a, b, c, d, e, f, g, h])?;
+    db.statements.insert_report.get()?.submit(params![id, a, b, c, d, e, f, g, h])?;
     Ok(())
 }
 
@@ -70,12 +71,26 @@ pub(super) fn update(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
     if is_bulky(part) {
         return update_bulky(db, id, part, new);
     }
+    if db.conn.is_postgres() {
+        return update_prefetched(db, id, part, new);
+    }
     if part == Part::RemoteConfigStatus && is_in_row(new) {
         return Ok(db.statements.forget_status.get()?.execute([id])? > 0);
     }
     let column = &new[..];
     // The statement compares by itself: one look at the row instead of two.
     Ok(db.statements.update_part[part as usize].get()?.execute(params![id, column])? > 0)
+}
+
+/// Compares here instead of in the statement, whose result would cost a round trip.
+fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<bool, StoreError> {
+    let new = Some(&new[..]).filter(|new| part != Part::RemoteConfigStatus || !is_in_row(new));
+    let select = db.statements.select_part[part as usize].get()?;
+    let differs = select.query_row([id], |row| Ok(row.get_ref(0)?.as_blob_or_null()? != new)).optional()?;
+    if differs == Some(true) {
+        db.statements.update_part[part as usize].get()?.submit((id, new))?;
+    }
+    Ok(differs == Some(true))
 }
 
 /// Writes a status of a remote configuration that comes alone, in the one row that says it: the answer of a fleet to another
@@ -127,9 +142,9 @@ fn update_bulky(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<boo
         }
     }
     let blob = db.caches.blob_id(db.conn, new_hash, new)?;
-    db.statements.update_part[part as usize].get()?.execute((id, blob))?;
+    db.statements.update_part[part as usize].get()?.submit((id, blob))?;
     if let Some(old) = old {
-        db.statements.mark_unused.get()?.execute([old])?;
+        db.statements.mark_unused.get()?.submit([old])?;
     }
     Ok(true)
 }

@@ -6,12 +6,13 @@ use model::{
     RemoteConfigState, RemoteConfigStatus, Transport, UnixMillis,
 };
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
-use rusqlite::{OptionalExtension, Row};
 
 use super::labels;
 use super::report::remote_config_status;
+use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::reader::Reader;
+use crate::sql::{OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
@@ -37,8 +38,8 @@ pub(super) const COLUMN_COUNT: usize = 24;
 pub(super) const FROM: &str = "agent a LEFT JOIN server_start s ON s.epoch = a.owner_epoch";
 
 /// The summary of a row that begins with [`COLUMNS`], without its labels.
-pub(super) fn summary(row: &Row<'_>, epoch: u64) -> Result<AgentSummary, StoreError> {
-    let ended = end_of_session(row, epoch)?;
+pub(super) fn summary(row: &Row<'_>, live: &Live) -> Result<AgentSummary, StoreError> {
+    let ended = end_of_session(row, live)?;
     let state = match (ended, value::optional_millis(row, 3)?) {
         (Some(_), _) => ConnectionState::Disconnected,
         (None, Some(_)) => ConnectionState::Silent,
@@ -73,11 +74,11 @@ pub(super) fn summary(row: &Row<'_>, epoch: u64) -> Result<AgentSummary, StoreEr
 }
 
 /// When the session ended: by the row's own mark, or with the server start that owned it.
-fn end_of_session(row: &Row<'_>, epoch: u64) -> Result<Option<UnixMillis>, StoreError> {
+fn end_of_session(row: &Row<'_>, live: &Live) -> Result<Option<UnixMillis>, StoreError> {
     if let Some(at) = value::optional_millis(row, 4)? {
         return Ok(Some(at));
     }
-    if unsigned(row.get(1)?) == epoch {
+    if live.contains(unsigned(row.get(1)?)) {
         return Ok(None);
     }
     let last_seen = value::millis(row, 6)?;
@@ -138,7 +139,8 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
          WHERE a.uid = ?1"
     );
     let mut statement = reader.conn.prepare_cached(&sql)?;
-    let found = statement.query_row([uid.as_bytes()], |row| Ok(detail_of(row, reader.epoch))).optional()?;
+    let live = Live::load(&reader.conn)?;
+    let found = statement.query_row([uid.as_bytes()], |row| Ok(detail_of(row, &live))).optional()?;
     let Some(mut found) = found.transpose()? else { return Ok(None) };
     found.summary.labels = labels::of(&reader.conn, uid)?;
     if let Some(report) = found.parts.get(Part::AvailableComponents).cloned() {
@@ -147,7 +149,7 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
     Ok(Some(found))
 }
 
-fn detail_of(row: &Row<'_>, epoch: u64) -> Result<AgentDetail, StoreError> {
+fn detail_of(row: &Row<'_>, live: &Live) -> Result<AgentDetail, StoreError> {
     let at = |offset: usize| COLUMN_COUNT + offset;
     let mut parts = AgentParts::default();
     for (index, part) in Part::ALL.into_iter().enumerate() {
@@ -158,7 +160,7 @@ fn detail_of(row: &Row<'_>, epoch: u64) -> Result<AgentDetail, StoreError> {
         parts.set(Part::RemoteConfigStatus, Some(remote_config_status(status, hash, row.get(14)?)));
     }
     Ok(AgentDetail {
-        summary: summary(row, epoch)?,
+        summary: summary(row, live)?,
         sequence_num: unsigned(row.get(at(0))?),
         first_seen: value::millis(row, at(1))?,
         enrolled_at: value::millis(row, at(2))?,

@@ -1,11 +1,12 @@
 //! Looks for a text in an agent's names. Done on the rows that are read anyway: SQL's LIKE on every column took
-//! three times as long as the rest of a list. On PostgreSQL an index of trigrams would do this.
+//! three times as long as the rest of a list. PostgreSQL gets the same test as a condition.
 
-use rusqlite::Row;
-use rusqlite::types::ValueRef;
+use rusqlite::types::{Value, ValueRef};
 
+use super::list::Condition;
 use super::query::AgentQuery;
 use crate::error::StoreError;
+use crate::sql::Row;
 
 /// The longest text that is looked for, in characters.
 const MAX_TEXT: usize = 256;
@@ -30,6 +31,18 @@ impl Search {
         let digits: Vec<_> = text.iter().copied().filter(|byte| *byte != b'-').collect();
         let is_uid = (1..=32).contains(&digits.len()) && digits.iter().all(u8::is_ascii_hexdigit);
         (!text.is_empty()).then_some(Self { text, digits: is_uid.then_some(digits) })
+    }
+
+    /// The test of [`Search::finds`] in PostgreSQL's dialect.
+    pub(super) fn restrict(&self, condition: &mut Condition) {
+        let mut bind = |text: &[u8]| condition.bind(Value::Text(String::from_utf8_lossy(text).into_owned()));
+        let text = bind(&self.text);
+        let columns = ["a.name", "a.host", "a.instance_id", "a.version"];
+        let mut tests = columns.map(|column| format!("strpos(lower({column}), {text}) > 0")).to_vec();
+        tests.extend(
+            self.digits.as_ref().map(|digits| format!("strpos(encode(a.uid, 'hex'), {}) > 0", bind(digits))),
+        );
+        condition.and(&format!("({})", tests.join(" OR ")));
     }
 
     /// Whether a row has the text; its [`COLUMNS`] begin at `first`.

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use model::Selector;
 use model::selector::{Requirement, Test};
-use rusqlite::{Connection, OptionalExtension, Rows};
 
 use super::attributes::index_value;
 use super::posting::{Chunk, IdSet};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Rows};
 
 /// The agents that a selector selects.
 pub(super) enum Selected {

@@ -22,13 +22,15 @@ impl Store {
         // Neighbours share pages.
         places.sort_unstable_by_key(|(uid, ..)| *uid);
         self.write(Durability::Behind, places.len(), move |db| {
+            let configs = places.iter().filter(|(_, slot, _)| *slot == Slot::Config);
+            db.statements.select_place.get()?.prefetch(configs.map(|(uid, ..)| [uid.as_bytes()]))?;
             for (uid, slot, place) in &places {
                 match (slot, place.assignment) {
                     (Slot::Config, _) => super::placing::put_place(db, *uid, place)?,
                     (_, None) => {
                         let sql = "DELETE FROM agent_slot
                                    WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";
-                        db.conn.prepare_cached(sql)?.execute((uid.as_bytes(), slot.to_string()))?;
+                        db.conn.prepare_cached(sql)?.submit((uid.as_bytes(), slot.to_string()))?;
                     }
                     (_, Some(id)) => {
                         let mut upsert = db.conn.prepare_cached(
@@ -38,7 +40,7 @@ impl Store {
                                  assignment_id = excluded.assignment_id, revision_id = excluded.revision_id",
                         )?;
                         let (state, revision) = (place.state.number(), place.revision.map(|id| id.0));
-                        upsert.execute((uid.as_bytes(), slot.to_string(), state, id.0, revision, &place.reason))?;
+                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &place.reason))?;
                     }
                 }
             }

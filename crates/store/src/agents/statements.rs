@@ -2,18 +2,18 @@
 
 use model::{AgentFacts, CredentialId, SessionEpoch, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
-use rusqlite::{CachedStatement, Connection, OptionalExtension, Row, params};
 
 use super::hot::{Hot, RemoteConfigColumns};
 use super::row::AgentBinding;
 use crate::error::StoreError;
+use crate::sql::{self, Connection, OptionalExtension, Row, Statement, params};
 use crate::value::{self, signed, unsigned};
 
 /// A statement that is prepared when it is first used.
 pub(crate) struct Lazy<'c> {
     conn: &'c Connection,
     sql: &'static str,
-    statement: Option<CachedStatement<'c>>,
+    statement: Option<Statement<'c>>,
 }
 
 impl<'c> Lazy<'c> {
@@ -21,7 +21,7 @@ impl<'c> Lazy<'c> {
         Self { conn, sql, statement: None }
     }
 
-    pub(super) fn get(&mut self) -> Result<&mut CachedStatement<'c>, StoreError> {
+    pub(super) fn get(&mut self) -> Result<&mut Statement<'c>, StoreError> {
         match self.statement {
             Some(ref mut statement) => Ok(statement),
             None => Ok(self.statement.insert(self.conn.prepare_cached(self.sql)?)),
@@ -60,9 +60,9 @@ statements! {
     insert_agent = "INSERT INTO agent (uid, credential_id, first_seen, enrolled_at, owner_epoch, session_epoch,
         last_seen, connected_since, silent_since, disconnected_at, transport, peer_address, sequence_num,
         capabilities, healthy, health_status, remote_config_status, remote_config_hash, remote_config_error,
-        name, namespace, version, instance_id, host, host_id, os)
+        name, namespace, version, instance_id, host, host_id, os, id)
         VALUES (?1, ?2, ?3, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21,
-        ?22, ?23, ?24, ?25)";
+        ?22, ?23, ?24, ?25, ?26)";
     update_hot = "UPDATE agent SET owner_epoch = ?2, session_epoch = ?3, last_seen = ?4, connected_since = ?5,
         silent_since = ?6, disconnected_at = ?7, transport = ?8, peer_address = ?9, sequence_num = ?10,
         capabilities = ?11, healthy = ?12, health_status = ?13, remote_config_status = ?14,
@@ -94,12 +94,12 @@ statements! {
         config_id = (SELECT config_id FROM config_revision WHERE id = ?4) WHERE agent_id = ?1";
     update_place_state = "UPDATE agent_config SET state = ?2, assignment_id = ?3, reason = ?4 WHERE agent_id = ?1";
     move_place = "UPDATE agent_config SET assignment_id = ?3, revision_id = ?4, reason = ?5
-        WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND state = ?2 AND revision_id IS NOT ?4
+        WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND state = ?2 AND revision_id IS DISTINCT FROM ?4
             AND config_id = (SELECT config_id FROM config_revision WHERE id = ?4)";
     update_status = "UPDATE agent SET last_seen = max(last_seen, ?4), sequence_num = ?5, remote_config_status = ?6,
         remote_config_hash = ?7, remote_config_error = ?8
-        WHERE uid = ?1 AND owner_epoch = ?2 AND session_epoch = ?3 AND (remote_config_status IS NOT ?6
-            OR remote_config_hash IS NOT ?7 OR remote_config_error <> ?8)
+        WHERE uid = ?1 AND owner_epoch = ?2 AND session_epoch = ?3 AND (remote_config_status IS DISTINCT FROM ?6
+            OR remote_config_hash IS DISTINCT FROM ?7 OR remote_config_error <> ?8)
         RETURNING id";
     forget_status = "UPDATE agent_report INDEXED BY agent_report_by_status SET remote_config_status = NULL
         WHERE agent_id = ?1 AND remote_config_status IS NOT NULL";
@@ -182,6 +182,16 @@ impl Statements<'_> {
         Ok(binding.optional()?)
     }
 
+    pub(super) fn rebind_agent(
+        &mut self,
+        uid: InstanceUid,
+        to: CredentialId,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        self.binding.get()?.invalidate([uid.as_bytes()])?;
+        Ok(self.rebind.get()?.submit((uid.as_bytes(), to.0, now.0))?)
+    }
+
     pub(super) fn agent(&mut self, uid: InstanceUid) -> Result<Option<StoredAgent>, StoreError> {
         let found = self.select_agent.get()?.query_row([uid.as_bytes()], stored_agent).optional()?;
         let Some((id, replaced_by, hot)) = found else { return Ok(None) };
@@ -190,12 +200,13 @@ impl Statements<'_> {
 
     pub(super) fn insert_agent(
         &mut self,
-        uid: InstanceUid,
+        (id, uid): (i64, InstanceUid),
         (credential, now): (CredentialId, UnixMillis),
         hot: &Hot,
         facts: &AgentFacts,
     ) -> Result<(), StoreError> {
-        self.insert_agent.get()?.execute(params![
+        self.binding.get()?.invalidate([uid.as_bytes()])?;
+        self.insert_agent.get()?.submit(params![
             uid.as_bytes(),
             credential.0,
             now.0,
@@ -221,12 +232,13 @@ impl Statements<'_> {
             facts.host,
             facts.host_id,
             facts.os,
+            id,
         ])?;
         Ok(())
     }
 
     pub(super) fn update_hot(&mut self, id: i64, hot: &Hot) -> Result<(), StoreError> {
-        self.update_hot.get()?.execute(params![
+        self.update_hot.get()?.submit(params![
             id,
             signed(hot.epoch.server.0),
             signed(hot.epoch.session),
@@ -249,12 +261,12 @@ impl Statements<'_> {
 
     pub(super) fn update_facts(&mut self, id: i64, facts: &AgentFacts) -> Result<(), StoreError> {
         let AgentFacts { name, namespace, version, instance_id, host, host_id, os } = facts;
-        self.update_facts.get()?.execute((id, name, namespace, version, instance_id, host, host_id, os))?;
+        self.update_facts.get()?.submit((id, name, namespace, version, instance_id, host, host_id, os))?;
         Ok(())
     }
 }
 
-fn stored_agent(row: &Row<'_>) -> rusqlite::Result<(i64, Option<Vec<u8>>, Hot)> {
+fn stored_agent(row: &Row<'_>) -> sql::Result<(i64, Option<Vec<u8>>, Hot)> {
     let hot = Hot {
         epoch: SessionEpoch {
             server: model::ServerEpoch(unsigned(row.get(2)?)),

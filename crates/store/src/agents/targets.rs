@@ -17,8 +17,9 @@ impl Store {
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.read_snapshot(move |reader| {
             let selected = Selected::of(&reader.conn, &selector)?;
-            let mut statement =
-                reader.conn.prepare_cached("SELECT id, uid FROM agent WHERE ?1 OR replaced_by IS NULL")?;
+            let mut statement = reader
+                .conn
+                .prepare_cached("SELECT id, uid FROM agent WHERE ?1 OR replaced_by IS NULL ORDER BY id")?;
             let (mut rows, mut uids) = (statement.query([replaced])?, Vec::new());
             while let Some(row) = rows.next()? {
                 if selected.contains(row.get(0)?) {

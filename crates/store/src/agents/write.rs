@@ -87,6 +87,8 @@ pub struct WriteReport {
     pub unchanged: usize,
     /// Writes of a session that is not the newest.
     pub stale: usize,
+    /// Those of them whose agent has a later session on another server.
+    pub superseded: Vec<(InstanceUid, SessionEpoch)>,
     /// Agents without a row: never enrolled, or forgotten since. They must enrol again.
     pub unknown: Vec<InstanceUid>,
     /// Agents that were found to be the successors of others.

@@ -3,10 +3,10 @@
 use model::assignment::{FaultKind, Given};
 use model::{Assignment, AssignmentId, Grant, RevisionId};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension, Row};
 
 use super::{AssignmentChange, fault_kind, from_json, to_json};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value;
 
@@ -67,13 +67,13 @@ pub(super) fn write(
     let mut delete =
         conn.prepare_cached("DELETE FROM assignment_grant WHERE assignment_id = ?1 AND uid = ?2")?;
     for uid in change.revoke.iter().chain(change.grant.iter().map(|(uid, _)| uid)) {
-        delete.execute((id, uid.as_bytes()))?;
+        delete.submit((id, uid.as_bytes()))?;
     }
     let mut insert = conn.prepare_cached(&format!(
         "INSERT INTO assignment_grant ({COLUMNS}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)"
     ))?;
     for (uid, to) in &change.grant {
-        insert.execute((
+        insert.submit((
             id,
             uid.as_bytes(),
             to.revision.0,
@@ -98,7 +98,7 @@ pub(super) fn write(
     )?;
     let failed = change.failed.iter().map(|(uid, kind)| (uid, Some(kind.as_str())));
     for (uid, failure) in failed.chain(change.forgive.iter().map(|uid| (uid, None))) {
-        mark.execute((id, uid.as_bytes(), target.0, failure.is_none(), changed.updated_at.0, failure))?;
+        mark.submit((id, uid.as_bytes(), target.0, failure.is_none(), changed.updated_at.0, failure))?;
     }
     if change.revert {
         let sql = "UPDATE assignment_grant SET reverted = TRUE WHERE assignment_id = ?1 AND revision_id = ?2";

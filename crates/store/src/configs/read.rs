@@ -1,10 +1,10 @@
 //! Rows of configurations and revisions.
 
 use model::{ConfigId, RevisionId, Slot};
-use rusqlite::{Connection, OptionalExtension, Row};
 
 use super::noun::{ConfigPage, ConfigRow, HistoryRow, RevisionRow, StoredFile};
 use crate::error::StoreError;
+use crate::sql::{self, Connection, OptionalExtension, Row};
 use crate::value::{self, unsigned};
 
 const SELECT_CONFIG: &str = "SELECT c.id, c.name, c.description, c.created_at, c.version,
@@ -23,9 +23,9 @@ pub(super) fn page(
     limit: u32,
 ) -> Result<ConfigPage, StoreError> {
     let pattern = text.map(crate::value::like_pattern);
-    let matching = "c.kind = 'config' AND (?1 IS NULL OR c.name LIKE ?1 ESCAPE '\\' OR c.description LIKE ?1 ESCAPE '\\')";
+    let matching = "c.kind = 'config' AND (CAST(?1 AS TEXT) IS NULL OR lower(c.name) LIKE ?1 ESCAPE '\\' OR lower(c.description) LIKE ?1 ESCAPE '\\')";
     let sql =
-        format!("{SELECT_CONFIG} WHERE {matching} AND (?2 IS NULL OR c.name > ?2) ORDER BY c.name LIMIT ?3");
+        format!("{SELECT_CONFIG} WHERE {matching} AND (c.name > ?2 OR ?2 IS NULL) ORDER BY c.name LIMIT ?3");
     let mut statement = conn.prepare_cached(&sql)?;
     let rows = statement.query_map((&pattern, after, limit + 1), config_row)?;
     let mut items = rows.collect::<Result<Vec<_>, _>>()?;
@@ -48,7 +48,7 @@ pub(super) fn connection_profiles(conn: &Connection) -> Result<Vec<ConfigRow>, S
     Ok(conn.prepare_cached(&sql)?.query_map([], config_row)?.collect::<Result<_, _>>()?)
 }
 
-fn config_row(row: &Row<'_>) -> rusqlite::Result<ConfigRow> {
+fn config_row(row: &Row<'_>) -> sql::Result<ConfigRow> {
     Ok(ConfigRow {
         id: ConfigId(row.get(0)?),
         slot: Slot::of(&row.get::<_, String>(14)?, ConfigId(row.get(0)?))
@@ -63,7 +63,7 @@ fn config_row(row: &Row<'_>) -> rusqlite::Result<ConfigRow> {
     })
 }
 
-pub(super) fn revision(row: &Row<'_>, first: usize) -> rusqlite::Result<RevisionRow> {
+pub(super) fn revision(row: &Row<'_>, first: usize) -> sql::Result<RevisionRow> {
     Ok(RevisionRow {
         id: RevisionId(row.get(first)?),
         config: ConfigId(row.get(first + 1)?),
@@ -98,7 +98,7 @@ pub(super) fn history(
     let sql = format!(
         "SELECT {REVISION}, (SELECT count(*) FROM assignment a
              WHERE a.settled_revision = r.id OR a.target_revision = r.id)
-         FROM config_revision r WHERE config_id = ?1 AND (?2 IS NULL OR number < ?2)
+         FROM config_revision r WHERE config_id = ?1 AND (number < ?2 OR ?2 IS NULL)
          ORDER BY number DESC LIMIT ?3"
     );
     let mut statement = conn.prepare_cached(&sql)?;

@@ -1,7 +1,6 @@
 //! Volume backups, restores, schedules and targets. Each is a JSON document, with columns for what is searched.
 
 use model::UnixMillis;
-use rusqlite::Connection;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -9,6 +8,7 @@ use super::json;
 use super::tasks::{self, TaskWrite};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::Connection;
 use crate::store::Store;
 use crate::writer::Durability;
 
@@ -133,7 +133,7 @@ impl Store {
 
 fn select<R: Record>(conn: &Connection, condition: &str, value: Option<&str>) -> Result<Vec<R>, StoreError> {
     let sql = format!("SELECT document FROM {} {condition} ORDER BY id DESC", R::TABLE.name());
-    json::rows(&mut conn.prepare_cached(&sql)?, rusqlite::params_from_iter(value), |row| {
+    json::rows(&mut conn.prepare_cached(&sql)?, crate::sql::params_from_iter(value), |row| {
         json::read(row, 0, R::TABLE.name())
     })
 }

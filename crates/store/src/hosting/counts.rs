@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use host_proto::id::{HostId, ServiceId};
-use rusqlite::Row;
 
 use super::json;
 use crate::error::StoreError;
+use crate::sql::Row;
 use crate::store::Store;
 
 /// A host, as far as it is counted.
@@ -51,9 +51,9 @@ impl Store {
         self.read_snapshot(move |reader| {
             // What says no number runs once.
             let sql = "SELECT s.id, CASE WHEN l.id IS NULL THEN 0 
-                           WHEN l.spec -> 'scale' ->> 'kind' = 'global' THEN coalesce(nullif(
+                           WHEN json_extract(l.spec, '$.scale.kind') = 'global' THEN coalesce(nullif(
                                (SELECT count(DISTINCT host_id) FROM replica WHERE service_id = s.id AND job IS NULL), 0), 1)
-                           ELSE coalesce(json_extract(l.spec, '$.scale.count'), 1) END
+                           ELSE coalesce(CAST(json_extract(l.spec, '$.scale.count') AS BIGINT), 1) END
                  FROM service s LEFT JOIN service_release l ON l.id = s.current";
             let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, row.get(1)?));
             let wanted = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
@@ -62,16 +62,15 @@ impl Store {
                 .map(|(id, wanted)| (id, ServiceMark { wanted, on: BTreeMap::new() }))
                 .collect();
             let sql = "SELECT service_id, host_id, count(*),
-                 total((report ->> 'state' = 'running' AND coalesce(report ->> 'health', 'none') IN ('none', 'healthy'))
-                           OR (report ->> 'state' = 'exited' AND CAST(report ->> 'exit_code' AS BIGINT) = 0
-                               AND EXISTS (SELECT 1 FROM service_release l WHERE l.id = release_id
-                                   AND l.spec -> 'container' -> 'restart' IS NOT NULL
-                                   AND (l.spec -> 'ports' IS NULL OR l.spec -> 'one_shot' IS NOT NULL))))
+                 count(*) FILTER (WHERE (json_extract(report, '$.state') = 'running'
+                         AND coalesce(json_extract(report, '$.health'), 'none') IN ('none', 'healthy'))
+                     OR (json_extract(report, '$.state') = 'exited' AND CAST(json_extract(report, '$.exit_code') AS BIGINT) = 0
+                         AND EXISTS (SELECT 1 FROM service_release l WHERE l.id = release_id
+                             AND json_extract(l.spec, '$.container.restart') IS NOT NULL
+                             AND (json_extract(l.spec, '$.ports') IS NULL OR json_extract(l.spec, '$.one_shot') IS NOT NULL))))
                        FROM replica WHERE phase = 'serving' GROUP BY service_id, host_id";
             let row = |row: &Row<'_>| {
-                let (all, ready): (u32, f64) = (row.get(2)?, row.get(3)?);
-                #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of rows")]
-                let ready = ready as u32;
+                let (all, ready): (u32, u32) = (row.get(2)?, row.get(3)?);
                 let on: (ServiceId, HostId) =
                     (json::parsed(row, 0, "service id")?, json::parsed(row, 1, "host id")?);
                 Ok((on, (all, ready)))

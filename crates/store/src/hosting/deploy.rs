@@ -164,7 +164,7 @@ fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
             "INSERT INTO project (id, name, networks, volumes, source, created_at, version)
              VALUES (?1, ?2, ?3, ?4, coalesce(?5, ''), ?6, ?7)
              ON CONFLICT (id) DO UPDATE SET networks = excluded.networks, volumes = excluded.volumes,
-             source = coalesce(?5, source), version = excluded.version",
+             source = coalesce(?5, project.source), version = excluded.version",
         )?
         .execute((
             project.id.as_str(),

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use host_proto::id::{FileId, ProjectId};
 use model::UnixMillis;
 use model::hosting::{FileKind, FileVersion, RegistryCredential};
-use rusqlite::{Connection, Row};
 use serde_json::json as value;
 
 use super::json;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::{Connection, Row};
 use crate::store::Store;
 use crate::value::{millis, unsigned};
 use crate::writer::Durability;
@@ -64,7 +64,7 @@ impl Store {
                     "INSERT INTO project_file (id, project_id, kind, name, number, sha256, size_bytes, key_id, ciphertext,
                      created_by, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
                 )?
-                .execute(rusqlite::params![
+                .execute(crate::sql::params![
                     new.id.as_str(),
                     new.project_id.as_str(),
                     new.kind.as_str(),

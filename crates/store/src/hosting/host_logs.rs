@@ -57,7 +57,7 @@ impl Store {
             let mut number = last;
             for (_, text) in &new {
                 number += 1;
-                insert.execute((id.as_str(), number, text))?;
+                insert.submit((id.as_str(), number, text))?;
             }
             let keep = i64::try_from(HOST_LOG_LINES).unwrap_or(i64::MAX);
             db.conn
@@ -71,7 +71,7 @@ impl Store {
     /// The last lines of a host, oldest first.
     pub async fn host_log(&self, id: HostId, limit: u32) -> Result<Vec<HostLogLine>, StoreError> {
         self.read(move |reader| {
-            let sql = "SELECT line FROM (SELECT id, line FROM host_log WHERE host_id = ?1 ORDER BY id DESC LIMIT ?2)
+            let sql = "SELECT line FROM (SELECT id, line FROM host_log WHERE host_id = ?1 ORDER BY id DESC LIMIT ?2) newest
                        ORDER BY id";
             let mut statement = reader.conn.prepare_cached(sql)?;
             json::rows(&mut statement, (id.as_str(), limit), |row| json::read(row, 0, "log line"))

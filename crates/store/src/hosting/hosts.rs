@@ -6,12 +6,12 @@ use std::net::Ipv4Addr;
 use host_proto::id::{HostId, ProjectId};
 use model::hosting::{Host, HostMode};
 use model::{Labels, UnixMillis};
-use rusqlite::{Connection, Row};
 use serde_json::{Value, json};
 
 use super::json;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, Row};
 use crate::store::Store;
 use crate::value::{millis, optional_millis, signed, unsigned};
 use crate::version::Expected;
@@ -96,13 +96,14 @@ impl Store {
             after.adopting = adopting.unwrap_or(after.adopting);
             after.version += 1;
             let mut update = db.conn.prepare_cached(
-                "UPDATE OR IGNORE host SET name = ?2, labels = ?3, mode = ?4, allowed_paths = ?5, adopting = ?6,
-                 version = ?7 WHERE id = ?1",
+                "UPDATE host SET name = ?2, labels = ?3, mode = ?4, allowed_paths = ?5, adopting = ?6,
+                 version = ?7 WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM host WHERE name = ?2 AND id <> ?1)",
             )?;
             let labels = json::text(&after.labels, "label")?;
             let paths = json::text(&after.allowed_paths, "path")?;
             let row = (id.as_str(), &after.name, labels, after.mode.as_str(), paths, after.adopting);
-            let changed = update.execute((row.0, row.1, row.2, row.3, row.4, row.5, signed(after.version)))?;
+            let changed =
+                update.execute((row.0, row.1, row.2, row.3, row.4, row.5, signed(after.version)))?;
             if changed == 0 {
                 return Err(StoreError::Exists("a host with this name"));
             }
@@ -126,7 +127,7 @@ impl Store {
                 "SELECT DISTINCT 'service ' || p.name || '/' || s.name FROM replica r JOIN service s ON s.id = r.service_id
                  JOIN project p ON p.id = r.project_id WHERE r.host_id = ?1 AND (?2 OR r.phase <> 'removing')
                  UNION SELECT 'volume ' || p.name || '/' || json_extract(v.spec, '$.name') FROM volume_place v
-                 JOIN project p ON p.id = v.project_id WHERE v.host_id = ?1 AND (?2 OR NOT v.doomed) ORDER BY 1",
+                 JOIN project p ON p.id = v.project_id WHERE v.host_id = ?1 AND (?2 OR v.doomed = 0) ORDER BY 1",
             )?;
             let users: Vec<String> = statement
                 .query_map((id.as_str(), unless == Unless::Used), |row| row.get(0))?
@@ -202,7 +203,7 @@ pub(super) fn insert(conn: &Connection, host: &Host) -> Result<(), StoreError> {
          allowed_paths, adopting, generation, boot_id, ratchet, joined_at, version)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, '', '{}', ?14, ?15)",
     )?;
-    insert.execute(rusqlite::params![
+    insert.execute(crate::sql::params![
         host.id.as_str(),
         host.name,
         host.machine_id,

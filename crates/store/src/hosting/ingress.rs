@@ -6,12 +6,12 @@ use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, ProjectId};
 use model::hosting::Service;
 use model::hosting::ingress::{Certificate, Domains, Order, Settings};
-use rusqlite::{Connection, Row};
 
 use super::{json, projects};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::{Connection, Row};
 use crate::store::Store;
 use crate::value::millis;
 use crate::writer::Durability;

@@ -9,12 +9,12 @@ use host_proto::message::Facts;
 use host_proto::server::join::{Asking, JoinVerdict, Machine, TokenRecord, decide};
 use model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Subnet};
 use model::{Labels, TokenHash, UnixMillis};
-use rusqlite::{Connection, Row};
 use serde_json::json;
 
 use super::{hosts, json};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, Row};
 use crate::store::Store;
 use crate::value::{hash, millis, optional_millis};
 use crate::writer::{Db, Durability};

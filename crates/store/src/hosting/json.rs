@@ -2,11 +2,11 @@
 
 use std::str::FromStr;
 
-use rusqlite::Row;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::StoreError;
+use crate::sql::Row;
 
 pub(super) fn text<T: Serialize>(value: &T, what: &'static str) -> Result<String, StoreError> {
     serde_json::to_string(value).map_err(|_| StoreError::Corrupt(what))
@@ -47,27 +47,27 @@ pub(super) fn maybe_parsed<T: FromStr>(
 
 /// Every row of a statement, through a reader of rows that can fail in our words.
 pub(super) fn rows<T>(
-    statement: &mut rusqlite::CachedStatement<'_>,
-    params: impl rusqlite::Params,
+    statement: &mut crate::sql::Statement<'_>,
+    params: impl crate::sql::Params,
     mut read: impl FnMut(&Row<'_>) -> Result<T, StoreError>,
 ) -> Result<Vec<T>, StoreError> {
     let mut rows = statement.query(params)?;
     let mut all = Vec::new();
     while let Some(row) = rows.next()? {
-        all.push(read(row)?);
+        all.push(read(&row)?);
     }
     Ok(all)
 }
 
 /// The first row of a statement.
 pub(super) fn first<T>(
-    statement: &mut rusqlite::CachedStatement<'_>,
-    params: impl rusqlite::Params,
+    statement: &mut crate::sql::Statement<'_>,
+    params: impl crate::sql::Params,
     read: impl FnOnce(&Row<'_>) -> Result<T, StoreError>,
 ) -> Result<Option<T>, StoreError> {
     let mut rows = statement.query(params)?;
     match rows.next()? {
-        Some(row) => read(row).map(Some),
+        Some(row) => read(&row).map(Some),
         None => Ok(None),
     }
 }

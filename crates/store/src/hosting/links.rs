@@ -5,10 +5,10 @@ use host_proto::message::{DockerFacts, Facts};
 use host_proto::server::Ratchet;
 use model::hosting::Host;
 use model::{TokenHash, UnixMillis};
-use rusqlite::OptionalExtension;
 
 use super::{hosts, json};
 use crate::error::StoreError;
+use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::value::{millis, signed};
 use crate::writer::Durability;
@@ -54,7 +54,7 @@ impl Store {
             let sql = "SELECT t.host_id, t.created_at, h.boot_id, h.ratchet FROM host_token t
                        JOIN host h ON h.id = t.host_id
                        WHERE t.sha256 = ?1 AND (t.valid_until IS NULL OR t.valid_until > ?2)";
-            let row = |row: &rusqlite::Row<'_>| {
+            let row = |row: &crate::sql::Row<'_>| {
                 let id: HostId = json::parsed(row, 0, "host id")?;
                 let host = hosts::by_id(&reader.conn, &id)?.ok_or(StoreError::Corrupt("host token"))?;
                 Ok(HostLink {
@@ -145,9 +145,12 @@ impl Store {
     /// The container engine of a host is this one now.
     pub async fn host_engine(&self, id: HostId, engine: DockerFacts) -> Result<(), StoreError> {
         self.write(Durability::Behind, 1, move |db| {
-            let sql = "UPDATE host SET facts = json_set(facts, '$.docker', json(?2)) WHERE id = ?1";
-            let engine = json::text(&engine, "engine")?;
-            db.conn.prepare_cached(sql)?.execute((id.as_str(), engine))?;
+            let mut select = db.conn.prepare_cached("SELECT facts FROM host WHERE id = ?1")?;
+            let facts = json::first(&mut select, [id.as_str()], |row| json::read(row, 0, "host facts"))?;
+            let Some(serde_json::Value::Object(mut facts)) = facts else { return Ok(()) };
+            facts.insert("docker".to_owned(), serde_json::json!(engine));
+            let facts = json::text(&facts, "host facts")?;
+            db.conn.execute("UPDATE host SET facts = ?2 WHERE id = ?1", (id.as_str(), facts))?;
             Ok(())
         })
         .await

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{HostId, ProjectId, VolumeId};
 use model::hosting::{Host, NetworkPlace, ProjectWorld, RegistryCredential};
 use model::service::ServiceSpec;
-use rusqlite::{Connection, Params, Row};
 
 use super::{files, hosts, json, projects};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::{Connection, Params, Row};
 use crate::store::Store;
 
 /// A host and what is on it.

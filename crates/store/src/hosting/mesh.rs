@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use host_proto::id::{HostId, NetworkId};
 use model::hosting::{MeshHost, MeshSettings, NetworkPlace, Segment, Subnet};
-use rusqlite::Row;
 
 use super::json;
 use super::loads::loads;
 use crate::audit::{AuditEntry, record};
 use crate::error::StoreError;
+use crate::sql::Row;
 use crate::store::Store;
 use crate::writer::Durability;
 

@@ -8,10 +8,10 @@ use model::hosting::{
     NetworkPlace, Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace,
 };
 use model::service::{NetworkSpec, ServiceSpec, Shared};
-use rusqlite::{Connection, Row};
 
 use super::json;
 use crate::error::StoreError;
+use crate::sql::{Connection, Row};
 use crate::store::Store;
 use crate::value::{millis, optional_millis, unsigned};
 
@@ -119,7 +119,7 @@ impl Store {
     ) -> Result<Vec<Deployment>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = format!(
-                "SELECT {DEPLOYMENT} FROM deployment WHERE (?1 IS NULL OR project_id = ?1) AND id < ?2
+                "SELECT {DEPLOYMENT} FROM deployment WHERE (project_id = ?1 OR ?1 IS NULL) AND id < ?2
                  ORDER BY id DESC LIMIT ?3"
             );
             let key = project.as_ref().map(ProjectId::as_str);

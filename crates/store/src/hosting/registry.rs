@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use model::UnixMillis;
 use model::service::image::DEFAULT_REGISTRY;
-use rusqlite::{Connection, OptionalExtension, Row};
 
 pub use catalog::{Catalog, CatalogManifest, Garbage, ImageUse, Keep, ManifestKey};
 
 use super::{json, projects};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{millis, signed, unsigned};
 use crate::writer::Durability;
@@ -239,7 +239,7 @@ const DELETE_MANIFEST: &str = "DELETE FROM registry_manifest WHERE repository = 
 fn refusal(conn: &Connection, push: &ManifestPush) -> Result<Option<PushRefusal>, StoreError> {
     let mut blob = conn.prepare_cached("SELECT 1 FROM registry_blob WHERE digest = ?1 AND size = ?2")?;
     let mut manifest = conn.prepare_cached(
-        "SELECT 1 FROM registry_manifest WHERE digest = ?1 AND length(content) = ?2 AND repository = ?3",
+        "SELECT 1 FROM registry_manifest WHERE digest = ?1 AND CAST(length(content) AS BIGINT) = ?2 AND repository = ?3",
     )?;
     for (digest, size) in &push.children {
         let exists = match push.is_index {

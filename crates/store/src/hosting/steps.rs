@@ -133,7 +133,7 @@ impl Store {
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
         self.write(Durability::Durable, gone.len(), move |db| {
             let mut delete = db.conn.prepare_cached(
-                "DELETE FROM volume_place WHERE id = ?1 AND host_id = ?2 AND doomed RETURNING project_id",
+                "DELETE FROM volume_place WHERE id = ?1 AND host_id = ?2 AND doomed = 1 RETURNING project_id",
             )?;
             let mut projects = BTreeSet::new();
             for id in &gone {
@@ -149,7 +149,7 @@ impl Store {
     pub async fn replicas_on(&self, host: HostId) -> Result<Vec<(ReplicaId, Phase)>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT id, phase FROM replica WHERE host_id = ?1";
-            let row = |row: &rusqlite::Row<'_>| {
+            let row = |row: &crate::sql::Row<'_>| {
                 let phase: String = row.get(1)?;
                 let phase = Phase::of(&phase).ok_or(StoreError::Corrupt("replica phase"))?;
                 Ok((json::parsed(row, 0, "replica id")?, phase))
@@ -163,7 +163,7 @@ impl Store {
     pub async fn last_address(&self, network: NetworkId) -> Result<Option<Ipv4Addr>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT last_ip FROM network_place WHERE id = ?1";
-            let row = |row: &rusqlite::Row<'_>| json::maybe_parsed(row, 0, "address");
+            let row = |row: &crate::sql::Row<'_>| json::maybe_parsed(row, 0, "address");
             Ok(json::first(&mut reader.conn.prepare_cached(sql)?, [network.as_str()], row)?.flatten())
         })
         .await

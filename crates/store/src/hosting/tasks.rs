@@ -6,12 +6,12 @@ use host_proto::id::{HostId, ProjectId, ServiceId, TaskId};
 use host_proto::task::{BUILT_IN_REGISTRY, MAX_LOG, Outcome, TaskLog};
 use model::UnixMillis;
 use model::hosting::{Task, TaskKind};
-use rusqlite::Row;
 
 use super::json;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
+use crate::sql::Row;
 use crate::store::Store;
 use crate::value::{millis, optional_millis, signed, unsigned};
 use crate::writer::{Db, Durability};
@@ -110,7 +110,7 @@ impl Store {
             }
             let (conditions, limit) = (conditions.join(" AND "), limit.unwrap_or(u32::MAX));
             let sql = format!("SELECT {COLUMNS} FROM task WHERE {conditions} ORDER BY id DESC LIMIT {limit}");
-            json::rows(&mut reader.conn.prepare_cached(&sql)?, rusqlite::params_from_iter(values), task)
+            json::rows(&mut reader.conn.prepare_cached(&sql)?, crate::sql::params_from_iter(values), task)
         })
         .await
     }

@@ -2,12 +2,12 @@
 
 use host_proto::id::HostId;
 use model::UnixMillis;
-use rusqlite::Row;
 use serde::{Deserialize, Serialize};
 
 use super::json;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
+use crate::sql::Row;
 use crate::store::Store;
 use crate::value::{signed, unsigned};
 use crate::writer::Durability;

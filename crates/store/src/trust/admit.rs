@@ -33,7 +33,8 @@ pub type Admitted = Result<(EnrolOutcome, Option<Record>), Denied>;
 impl Store {
     /// Admits a session. Durable; concurrent calls share one fsync.
     pub async fn admit(&self, applicant: Applicant) -> Result<Admitted, StoreError> {
-        self.write_ahead_of_index(1, move |db| admit(db, &applicant)).await
+        let uid = applicant.enrolment.first.uid;
+        self.write_ahead_of_index(1, Some(uid), move |db| admit(db, &applicant)).await
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use model::UnixMillis;
 use model::trust::{Approval, Record};
 use opamp_proto::InstanceUid;
-use rusqlite::{Connection, OptionalExtension};
 
 use super::load_or_implied;
 use crate::error::StoreError;
+use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
@@ -78,7 +78,7 @@ impl Store {
             "SELECT t.uid FROM agent_trust t WHERE t.uid > ?1 AND {condition} ORDER BY t.uid LIMIT ?2"
         );
         self.read_snapshot(move |reader| {
-            let mut statement = reader.conn.prepare(&sql)?;
+            let mut statement = reader.conn.prepare_cached(&sql)?;
             let after = after.map_or([0; 16], |uid| *uid.as_bytes());
             let mut rows = Vec::new();
             for uid in statement.query_map((after, limit), |row| row.get::<_, [u8; 16]>(0))? {
@@ -96,7 +96,7 @@ impl Store {
             let pending = unsigned(reader.conn.query_row(&sql, [], |row| row.get(0))?);
             let mut counts = TrustCounts { pending, ..TrustCounts::default() };
             let mut statement = reader.conn.prepare_cached(
-                "SELECT ca_id, count(*), sum(is_old) FROM agent_credential
+                "SELECT ca_id, count(*), count(*) FILTER (WHERE is_old = 1) FROM agent_credential
                  WHERE in_use = 1 AND expires_at > ?1 GROUP BY ca_id",
             )?;
             let mut rows = statement.query([now.0])?;

@@ -11,12 +11,30 @@ async fn apply(world: &World, write: AgentWrite) -> WriteReport {
     world.store.write_agents(vec![write]).await.unwrap()
 }
 
-const WRITTEN: WriteReport =
-    WriteReport { written: 1, unchanged: 0, stale: 0, unknown: Vec::new(), replaced: Vec::new() };
-const UNCHANGED: WriteReport =
-    WriteReport { written: 0, unchanged: 1, stale: 0, unknown: Vec::new(), replaced: Vec::new() };
-const STALE: WriteReport =
-    WriteReport { written: 0, unchanged: 0, stale: 1, unknown: Vec::new(), replaced: Vec::new() };
+const WRITTEN: WriteReport = WriteReport {
+    written: 1,
+    unchanged: 0,
+    stale: 0,
+    superseded: Vec::new(),
+    unknown: Vec::new(),
+    replaced: Vec::new(),
+};
+const UNCHANGED: WriteReport = WriteReport {
+    written: 0,
+    unchanged: 1,
+    stale: 0,
+    superseded: Vec::new(),
+    unknown: Vec::new(),
+    replaced: Vec::new(),
+};
+const STALE: WriteReport = WriteReport {
+    written: 0,
+    unchanged: 0,
+    stale: 1,
+    superseded: Vec::new(),
+    unknown: Vec::new(),
+    replaced: Vec::new(),
+};
 
 #[tokio::test]
 async fn s2_parts_that_a_write_does_not_name_stay_as_they_are() {
@@ -78,7 +96,8 @@ async fn a_write_of_an_older_session_does_not_overwrite_a_newer_one() {
     let mut ghost = with_part(world.write(1), Part::Health, &health(false, "ghost"));
     ghost.epoch.server.0 -= 1;
     ghost.epoch.session = 99;
-    assert_eq!(apply(&world, ghost).await, STALE);
+    let superseded = vec![(ghost.uid, ghost.epoch)];
+    assert_eq!(apply(&world, ghost).await, WriteReport { superseded, ..STALE });
     let agent = world.store.get_agent(uid(1)).await.unwrap().unwrap();
     assert_eq!((agent.summary.state, agent.summary.healthy), (ConnectionState::Connected, None));
 }

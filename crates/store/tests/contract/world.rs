@@ -35,7 +35,22 @@ pub(crate) async fn open() -> World {
 }
 
 fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
-    Store::open(OpenOptions::serve(directory.path().join("muster.db"), "test"), now).unwrap()
+    let database_url = testkit::postgres::requested_url(directory.path());
+    let options =
+        OpenOptions { database_url, ..OpenOptions::serve(directory.path().join("muster.db"), "test") };
+    Store::open(options, now).unwrap()
+}
+
+/// One more server on a PostgreSQL database.
+pub(crate) async fn join(url: &str) -> World {
+    let directory = tempfile::tempdir().unwrap();
+    let options = OpenOptions::serve(directory.path().join("muster.db"), "test");
+    let store = Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW).unwrap();
+    let credential = match store.server_epoch().0 {
+        1 => credential(&store, "first").await,
+        _ => CredentialId(1),
+    };
+    World { store, credential, directory }
 }
 
 pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
@@ -47,7 +62,12 @@ pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
 impl World {
     /// The server stops and another start follows.
     pub(crate) fn restart(self, now: UnixMillis) -> Self {
+        let epoch = self.store.server_epoch().0;
         self.store.close();
+        if let Some(url) = testkit::postgres::requested_url(self.directory.path()) {
+            // What eviction does, without moving the time at which the server was last alive to today.
+            testkit::postgres::psql(&url, &format!("DELETE FROM server_lease WHERE epoch = {epoch}"));
+        }
         let Self { store, credential, directory } = self;
         drop(store);
         Self { store: open_in(&directory, now), credential, directory }

@@ -4,6 +4,7 @@
 
 mod backup;
 mod crash;
+mod import;
 mod index;
 mod limits;
 mod schema;

@@ -9,7 +9,7 @@ use store::{AgentQuery, OpenOptions, Store, StoreError};
 use super::world::{NOW, credential, enrolment, open, options, uid};
 
 /// Every schema that was ever released, as a dump that later builds must open. Made by `sqlite3 muster.db .dump`.
-const RELEASED: &[(u32, &str)] = &[
+pub(crate) const RELEASED: &[(u32, &str)] = &[
     (1, include_str!("../fixtures/schema-1.sql")),
     (2, include_str!("../fixtures/schema-2.sql")),
     (3, include_str!("../fixtures/schema-3.sql")),
@@ -20,6 +20,7 @@ const RELEASED: &[(u32, &str)] = &[
     (8, include_str!("../fixtures/schema-8.sql")),
     (13, include_str!("../fixtures/schema-13.sql")),
     (18, include_str!("../fixtures/schema-18.sql")),
+    (19, include_str!("../fixtures/schema-19.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
@@ -122,7 +123,7 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 18; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 19; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )

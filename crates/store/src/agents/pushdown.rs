@@ -1,0 +1,96 @@
+//! Agent lists on PostgreSQL. SQLite hands every row to `list`; over a network, the database must apply the selector,
+//! search, count and sort by itself.
+
+use rusqlite::types::Value;
+
+use super::cursor::Place;
+use super::list::{Condition, owned, sort_expression};
+use super::posting::IdSet;
+use super::query::AgentQuery;
+use super::search::Search;
+use super::select::Selected;
+use crate::cluster::Live;
+use crate::error::StoreError;
+use crate::sql::{Connection, params_from_iter};
+use crate::value::unsigned;
+
+/// The number of matching agents, and the first `limit` after the cursor.
+pub(super) fn page(
+    conn: &Connection,
+    live: &Live,
+    query: &AgentQuery,
+    limit: usize,
+) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
+    let selected = Selected::of(conn, &query.selector)?;
+    let mut condition = Condition::of(live, query);
+    let last_id = super::list::last_id(conn)?;
+    // One pass that keeps its matches is best for few of them. For most of the table, counting and then walking an
+    // index is better.
+    let mut is_narrow = false;
+    match &selected {
+        Selected::Only(ids) if super::list::prefers_lookups(ids.len(), last_id) => {
+            let list: Vec<_> = ids.iter().map(|id| id.to_string()).collect();
+            let list = condition.bind(Value::Text(format!("{{{}}}", list.join(","))));
+            // The subquery hides the elements from the planner, which would estimate each.
+            condition.and(&format!(
+                "a.id = ANY (CAST((SELECT CAST(CAST({list} AS TEXT) AS BIGINT[])) AS BIGINT[]))"
+            ));
+            is_narrow = true;
+        }
+        Selected::Only(ids) => {
+            let bitmap = condition.bind(bitmap(ids, last_id));
+            condition.and(&format!("get_bit({bitmap}, a.id) = 1"));
+            is_narrow = ids.len() < last_id / 3;
+        }
+        Selected::AllBut(ids) if ids.len() == 0 => {}
+        Selected::AllBut(ids) => {
+            let bitmap = condition.bind(bitmap(ids, last_id));
+            condition.and(&format!("get_bit({bitmap}, a.id) <> 1"));
+        }
+    }
+    if let Some(search) = Search::of(query) {
+        search.restrict(&mut condition);
+        is_narrow = true;
+    }
+    let (comparison, order) = if query.sort.descending { ("<", "DESC") } else { (">", "ASC") };
+    let after = query.cursor.as_ref().map_or_else(
+        || "TRUE".to_owned(),
+        |cursor| {
+            let place = match &cursor.place {
+                Place::Text(text) => condition.bind(Value::Text(text.clone())),
+                Place::Number(number) => {
+                    format!("CAST({} AS BIGINT)", condition.bind(Value::Integer(*number)))
+                }
+            };
+            format!("(place, id) {comparison} ({place}, {})", condition.bind(Value::Integer(cursor.id)))
+        },
+    );
+    let sql = format!(
+        "WITH matched AS {} (SELECT a.id, {} AS place FROM agent a WHERE {})
+         SELECT total, id, place FROM (SELECT count(*) AS total FROM matched) counted
+         LEFT JOIN (SELECT * FROM matched WHERE {after} ORDER BY place {order}, id {order} LIMIT {limit}) page ON TRUE
+         ORDER BY place {order}, id {order}",
+        if is_narrow { "MATERIALIZED" } else { "NOT MATERIALIZED" },
+        sort_expression(query.sort.key, live),
+        condition.text,
+    );
+    let mut statement = conn.prepare_cached(&sql)?;
+    let mut rows = statement.query(params_from_iter(&condition.values))?;
+    let (mut total, mut places) = (0, Vec::new());
+    while let Some(row) = rows.next()? {
+        total = unsigned(row.get(0)?);
+        if let Some(id) = row.get::<_, Option<i64>>(1)? {
+            places.push((owned(row.get_ref(2)?)?, id));
+        }
+    }
+    Ok((total, places))
+}
+
+/// A bit for every id up to the last, in the order of `get_bit`.
+fn bitmap(ids: &IdSet, last_id: usize) -> Value {
+    let mut bytes = vec![0_u8; last_id / 8 + 1];
+    for id in ids.iter().filter_map(|id| usize::try_from(id).ok()).filter(|id| *id <= last_id) {
+        bytes[id / 8] |= 1 << (id % 8);
+    }
+    Value::Blob(bytes)
+}

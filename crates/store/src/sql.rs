@@ -1,0 +1,123 @@
+//! One synchronous interface to SQLite and PostgreSQL, shaped like rusqlite's, whose value types it uses.
+//!
+//! A statement is written once, with `?1` placeholders; `postgres::dialect` lists what is translated. Loops over many
+//! agents avoid a round trip per row with [`Statement::prefetch`] and [`Statement::submit`].
+
+mod error;
+mod params;
+mod row;
+mod statement;
+
+pub(crate) use error::{Error, OptionalExtension, Result};
+pub(crate) use params::{Params, params_from_iter};
+pub(crate) use row::{Row, Rows};
+pub(crate) use rusqlite::params;
+pub(crate) use statement::Statement;
+
+use crate::postgres::{self, Session};
+
+/// A connection that belongs to one thread.
+pub(crate) enum Connection {
+    Sqlite(rusqlite::Connection),
+    Postgres(Box<Session>),
+}
+
+impl Connection {
+    pub(crate) const fn is_postgres(&self) -> bool {
+        matches!(self, Self::Postgres(_))
+    }
+
+    /// Picks the text for this database, where no single one works or performs on both.
+    pub(crate) const fn dialect<'a>(&self, sqlite: &'a str, postgres: &'a str) -> &'a str {
+        if self.is_postgres() { postgres } else { sqlite }
+    }
+
+    pub(crate) fn prepare_cached(&self, sql: &str) -> Result<Statement<'_>> {
+        Ok(match self {
+            Self::Sqlite(conn) => Statement::Sqlite(conn.prepare_cached(sql)?),
+            Self::Postgres(session) => Statement::Postgres(session, sql.to_owned()),
+        })
+    }
+
+    pub(crate) fn execute(&self, sql: &str, params: impl Params) -> Result<usize> {
+        self.prepare_cached(sql)?.execute(params)
+    }
+
+    pub(crate) fn query_row<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnOnce(&Row<'_>) -> Result<T>,
+    ) -> Result<T> {
+        self.prepare_cached(sql)?.query_row(params, read)
+    }
+
+    /// Runs statements without parameters, untranslated.
+    pub(crate) fn execute_batch(&self, sql: &str) -> Result<()> {
+        match self {
+            Self::Sqlite(conn) => Ok(conn.execute_batch(sql)?),
+            Self::Postgres(session) => Ok(session.execute_batch(sql)?),
+        }
+    }
+
+    /// Begins a transaction that excludes every other writer, in any process.
+    pub(crate) fn begin_write(&self) -> Result<()> {
+        match self {
+            Self::Sqlite(conn) => Ok(conn.execute_batch("BEGIN IMMEDIATE")?),
+            Self::Postgres(session) => Ok(session.begin(postgres::BEGIN_WRITE)?),
+        }
+    }
+
+    /// Until the guard is dropped, every statement sees the same committed state.
+    pub(crate) fn snapshot(&self) -> Result<Snapshot<'_>> {
+        match self {
+            Self::Sqlite(conn) => conn.execute_batch("BEGIN")?,
+            Self::Postgres(session) => session.begin("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")?,
+        }
+        Ok(Snapshot(self))
+    }
+
+    pub(crate) fn commit(&self) -> Result<()> {
+        match self {
+            Self::Sqlite(conn) => Ok(conn.execute_batch("COMMIT")?),
+            Self::Postgres(session) => Ok(session.commit()?),
+        }
+    }
+
+    /// Ends the open transaction, if there is one.
+    pub(crate) fn rollback(&self) {
+        match self {
+            Self::Sqlite(conn) if conn.is_autocommit() => {}
+            Self::Sqlite(conn) => {
+                if let Err(error) = conn.execute_batch("ROLLBACK") {
+                    tracing::error!(error = &error as &dyn std::error::Error, "rollback failed");
+                }
+            }
+            Self::Postgres(session) => session.rollback(),
+        }
+    }
+
+    /// Drops the results of every [`Statement::prefetch`].
+    pub(crate) fn clear_prefetched(&self) {
+        if let Self::Postgres(session) = self {
+            session.prefetched().clear();
+        }
+    }
+}
+
+/// A read-only transaction.
+pub(crate) struct Snapshot<'c>(&'c Connection);
+
+impl std::ops::Deref for Snapshot<'_> {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        self.0
+    }
+}
+
+impl Drop for Snapshot<'_> {
+    fn drop(&mut self) {
+        self.0.rollback();
+    }
+}

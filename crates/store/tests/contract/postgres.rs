@@ -1,0 +1,37 @@
+//! PostgreSQL: the whole contract again, and what only a shared database has.
+
+mod cluster;
+mod connection;
+mod schema;
+
+use std::process::Command;
+
+use store::{OpenOptions, Store, StoreError};
+use testkit::Postgres;
+
+use super::world::NOW;
+
+fn try_open(url: &str) -> Result<Store, StoreError> {
+    let options = OpenOptions::serve(std::env::temp_dir().join("unused.db"), "test");
+    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW)
+}
+
+/// An error with its causes.
+fn chain(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {}", chain(source)))
+}
+
+/// One server for all of them, with a schema each: nextest would start one per test.
+#[test]
+fn every_other_contract_test_passes_on_postgresql() {
+    let postgres = Postgres::start();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--skip", "postgres::", "--test-threads", "2"])
+        .env(testkit::postgres::SWITCH, postgres.socket_url())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    let schemas: u32 =
+        postgres.psql("SELECT count(*) FROM pg_tables WHERE tablename = 'agent'").parse().unwrap();
+    assert!(schemas > 70, "only {schemas} tests used PostgreSQL");
+}
