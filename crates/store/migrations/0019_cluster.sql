@@ -13,3 +13,6 @@ CREATE TABLE notice (
     origin  BIGINT NOT NULL,
     payload TEXT   NOT NULL
 );
+
+-- Lists subtract these agents from a selection without reading the table.
+CREATE INDEX agent_replaced ON agent (id) WHERE replaced_by IS NOT NULL;

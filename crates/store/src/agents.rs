@@ -4,6 +4,7 @@
 
 pub(crate) mod apply;
 mod attributes;
+mod by_name;
 pub(crate) mod cache;
 pub mod components;
 mod cursor;

@@ -8,11 +8,11 @@ use model::{AgentSummary, ConfigState, ConnectionState};
 use rusqlite::types::{Value, ValueRef};
 
 use super::cursor::{Cursor, Place};
-use super::labels;
 use super::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 use super::row::{self, COLUMNS, FROM};
 use super::search::{self, Search};
 use super::select::Selected;
+use super::{by_name, labels, pushdown};
 use crate::cluster::Live;
 use crate::error::StoreError;
 use crate::reader::Reader;
@@ -40,11 +40,16 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
     let live = Live::load(&transaction)?;
-    let (total, mut places) = if transaction.is_postgres() {
-        super::pushdown::page(&transaction, &live, query, limit + 1)?
+    let (selected, last_id) = (Selected::of(&transaction, &query.selector)?, last_id(&transaction)?);
+    let condition = Condition::of(&live, query);
+    let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();
+    let (total, mut places) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
+        by_name::page(&transaction, selected, query, (last_id, limit + 1))?
+    } else if transaction.is_postgres() {
+        pushdown::page(&transaction, &live, (&selected, condition), query, (last_id, limit + 1))?
     } else {
         let mut best = Best::new(query, limit + 1);
-        scan(reader, &live, query, &mut best)?;
+        scan(&transaction, &live, (&selected, condition), query, last_id, &mut best)?;
         (best.total, best.into_places())
     };
     let has_more = places.len() > limit;
@@ -71,22 +76,23 @@ fn summaries(
 }
 
 /// The highest agent id, which is about their number.
-pub(super) fn last_id(conn: &Connection) -> Result<usize, StoreError> {
+fn last_id(conn: &Connection) -> Result<usize, StoreError> {
     let id: i64 = conn.query_row("SELECT coalesce(max(id), 0) FROM agent", [], |row| row.get(0))?;
     Ok(usize::try_from(id).unwrap_or(0))
 }
 
-/// Whether looking up the selected agents one by one is quicker than reading all rows.
-pub(super) fn prefers_lookups(selected: usize, last_id: usize) -> bool {
-    selected <= (last_id / 16).max(2000)
-}
-
 /// Shows every agent of the question to `best`.
-fn scan(reader: &Reader, live: &Live, query: &AgentQuery, best: &mut Best<'_>) -> Result<(), StoreError> {
-    let selected = Selected::of(&reader.conn, &query.selector)?;
-    let mut condition = Condition::of(live, query);
-    if let Selected::Only(ids) = &selected
-        && prefers_lookups(ids.len(), last_id(&reader.conn)?)
+fn scan(
+    conn: &Connection,
+    live: &Live,
+    (selected, mut condition): (&Selected, Condition),
+    query: &AgentQuery,
+    last_id: usize,
+    best: &mut Best<'_>,
+) -> Result<(), StoreError> {
+    // For more, reading all rows is quicker than looking them up one by one.
+    if let Selected::Only(ids) = selected
+        && ids.len() <= (last_id / 12).max(2000)
     {
         let list: Vec<_> = ids.iter().map(|id| id.to_string()).collect();
         let list = condition.bind(Value::Text(format!("[{}]", list.join(","))));
@@ -96,7 +102,7 @@ fn scan(reader: &Reader, live: &Live, query: &AgentQuery, best: &mut Best<'_>) -
     let search = Search::of(query);
     let searched = search.as_ref().map_or("", |_| search::COLUMNS);
     let sql = format!("SELECT a.id, {key}{searched} FROM agent a WHERE {}", condition.text);
-    let mut statement = reader.conn.prepare_cached(&sql)?;
+    let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(&condition.values))?;
     while let Some(row) = rows.next()? {
         let id = row.get(0)?;
@@ -221,15 +227,15 @@ fn connected(live: &Live) -> String {
 pub(super) struct Condition {
     pub(super) text: String,
     pub(super) values: Vec<Value>,
+    /// Whether it does more than hide replaced agents.
+    is_filtered: bool,
 }
 
 impl Condition {
     /// What a question asks for beside its selector.
-    pub(super) fn of(live: &Live, query: &AgentQuery) -> Self {
-        let mut condition = Self { text: "TRUE".to_owned(), values: Vec::new() };
-        if !query.include_replaced {
-            condition.and("a.replaced_by IS NULL");
-        }
+    fn of(live: &Live, query: &AgentQuery) -> Self {
+        let text = if query.include_replaced { "TRUE" } else { "a.replaced_by IS NULL" };
+        let mut condition = Self { text: text.to_owned(), values: Vec::new(), is_filtered: false };
         match query.state {
             None => {}
             Some(ConnectionState::Connected) => {
@@ -279,6 +285,7 @@ impl Condition {
     }
 
     pub(super) fn and(&mut self, text: &str) {
+        self.is_filtered = true;
         self.text.push_str(" AND ");
         self.text.push_str(text);
     }

@@ -120,6 +120,10 @@ impl IdSet {
         }
     }
 
+    pub(super) fn insert(&mut self, id: i64) {
+        self.0.entry(chunk_of(id)).or_insert_with(Chunk::empty).insert(id);
+    }
+
     /// Keeps what is in both.
     pub(super) fn intersect(&mut self, other: &Self) {
         self.0.retain(|number, own| {

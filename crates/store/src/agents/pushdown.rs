@@ -5,7 +5,6 @@ use rusqlite::types::Value;
 
 use super::cursor::Place;
 use super::list::{Condition, owned, sort_expression};
-use super::posting::IdSet;
 use super::query::AgentQuery;
 use super::search::Search;
 use super::select::Selected;
@@ -18,17 +17,15 @@ use crate::value::unsigned;
 pub(super) fn page(
     conn: &Connection,
     live: &Live,
+    (selected, mut condition): (&Selected, Condition),
     query: &AgentQuery,
-    limit: usize,
+    (last_id, limit): (usize, usize),
 ) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
-    let selected = Selected::of(conn, &query.selector)?;
-    let mut condition = Condition::of(live, query);
-    let last_id = super::list::last_id(conn)?;
     // One pass that keeps its matches is best for few of them. For most of the table, counting and then walking an
     // index is better.
     let mut is_narrow = false;
-    match &selected {
-        Selected::Only(ids) if super::list::prefers_lookups(ids.len(), last_id) => {
+    match selected {
+        Selected::Only(ids) if ids.len() <= (last_id / 32).max(2000) => {
             let list: Vec<_> = ids.iter().map(|id| id.to_string()).collect();
             let list = condition.bind(Value::Text(format!("{{{}}}", list.join(","))));
             // The subquery hides the elements from the planner, which would estimate each.
@@ -37,15 +34,12 @@ pub(super) fn page(
             ));
             is_narrow = true;
         }
-        Selected::Only(ids) => {
-            let bitmap = condition.bind(bitmap(ids, last_id));
-            condition.and(&format!("get_bit({bitmap}, a.id) = 1"));
-            is_narrow = ids.len() < last_id / 3;
-        }
         Selected::AllBut(ids) if ids.len() == 0 => {}
-        Selected::AllBut(ids) => {
-            let bitmap = condition.bind(bitmap(ids, last_id));
-            condition.and(&format!("get_bit({bitmap}, a.id) <> 1"));
+        _ => {
+            let (bitmap, test) = bitmap(selected, last_id);
+            let bitmap = condition.bind(bitmap);
+            condition.and(&format!("get_bit({bitmap}, a.id) {test}"));
+            is_narrow = matches!(selected, Selected::Only(ids) if ids.len() < last_id / 3);
         }
     }
     if let Some(search) = Search::of(query) {
@@ -86,11 +80,16 @@ pub(super) fn page(
     Ok((total, places))
 }
 
-/// A bit for every id up to the last, in the order of `get_bit`.
-fn bitmap(ids: &IdSet, last_id: usize) -> Value {
+/// A bit for every id up to the last, in the order of `get_bit`, and the test that a selected agent's bit passes.
+pub(super) fn bitmap(selected: &Selected, last_id: usize) -> (Value, &'static str) {
+    // The planner takes the first test as rarely true and the second as mostly true.
+    let (ids, test) = match selected {
+        Selected::Only(ids) => (ids, "= 1"),
+        Selected::AllBut(ids) => (ids, "<> 1"),
+    };
     let mut bytes = vec![0_u8; last_id / 8 + 1];
     for id in ids.iter().filter_map(|id| usize::try_from(id).ok()).filter(|id| *id <= last_id) {
         bytes[id / 8] |= 1 << (id % 8);
     }
-    Value::Blob(bytes)
+    (Value::Blob(bytes), test)
 }

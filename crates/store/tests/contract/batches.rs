@@ -1,7 +1,7 @@
 //! Batches and large selections, which take other paths than single agents do.
 
 use model::trust::{Origin, Presented};
-use model::{Attribute, Selector};
+use model::{Attribute, ConnectionState, Selector};
 use opamp_proto::{InstanceUid, Part};
 use store::trust::Applicant;
 use store::{AgentQuery, AgentWrite, EnrolOutcome, Enrolment};
@@ -53,11 +53,14 @@ async fn selections_too_large_for_lookups_are_counted_and_paged() {
         ("mod!=1", 2250, ["0003", "0004"]),
         ("mod=1", 750, ["0009", "0013"]),
     ] {
-        let query =
-            AgentQuery { selector: Selector::parse(selector).unwrap(), limit: 2, ..AgentQuery::default() };
-        let cursor = world.store.list_agents(query.clone()).await.unwrap().next;
-        let page = world.store.list_agents(AgentQuery { cursor, ..query }).await.unwrap();
-        let names: Vec<_> = page.items.iter().map(|agent| agent.facts.name.as_str()).collect();
-        assert_eq!((page.total, names), (total, second_page.to_vec()), "{selector}");
+        // With a filter that every agent passes, the list is made by reading the table.
+        for state in [None, Some(ConnectionState::Connected)] {
+            let selector = Selector::parse(selector).unwrap();
+            let query = AgentQuery { selector, state, limit: 2, ..AgentQuery::default() };
+            let cursor = world.store.list_agents(query.clone()).await.unwrap().next;
+            let page = world.store.list_agents(AgentQuery { cursor, ..query.clone() }).await.unwrap();
+            let names: Vec<_> = page.items.iter().map(|agent| agent.facts.name.as_str()).collect();
+            assert_eq!((page.total, names), (total, second_page.to_vec()), "{query:?}");
+        }
     }
 }

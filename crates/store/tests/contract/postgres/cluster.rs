@@ -78,7 +78,7 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
     one.enrol(1, &[]).await;
-    for (round, from, to) in [(1, &one, &two), (2, &two, &one), (3, &one, &two)] {
+    for (round, from, to) in [(1_u8, &one, &two), (2, &two, &one), (3, &one, &two)] {
         let since = 100 * i64::from(round);
         let left = from.epoch(u64::from(round));
         assert!(written(to, to.session(1, u64::from(round) + 1, at(since))).await);

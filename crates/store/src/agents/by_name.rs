@@ -1,0 +1,77 @@
+//! The commonest list, a selector alone sorted by name, without reading the agent table: the selector's set gives the
+//! total, and the page comes from walking the name index until it is full.
+
+use rusqlite::types::Value;
+
+use super::cursor::Place;
+use super::posting::IdSet;
+use super::query::AgentQuery;
+use super::select::Selected;
+use crate::error::StoreError;
+use crate::sql::{Connection, params_from_iter};
+use crate::value::unsigned;
+
+/// The walk is expected to pass `limit * last_id / selected` entries. For few agents, looking them up costs less.
+pub(super) fn is_worthwhile(selected: &Selected, last_id: usize, limit: usize) -> bool {
+    match selected {
+        Selected::Only(ids) => ids.len().saturating_pow(2) > limit * last_id / 4,
+        Selected::AllBut(_) => true,
+    }
+}
+
+/// The number of selected agents, and the first `limit` after the cursor.
+pub(super) fn page(
+    conn: &Connection,
+    mut selected: Selected,
+    query: &AgentQuery,
+    (last_id, limit): (usize, usize),
+) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
+    let hidden = if query.include_replaced { IdSet::default() } else { replaced(conn)? };
+    let total = match &mut selected {
+        Selected::Only(ids) => {
+            ids.subtract(&hidden);
+            ids.len() as u64
+        }
+        Selected::AllBut(ids) => {
+            ids.union(hidden);
+            let all = unsigned(conn.query_row("SELECT count(*) FROM agent", [], |row| row.get(0))?);
+            all.saturating_sub(ids.len() as u64)
+        }
+    };
+    let (comparison, order) = if query.sort.descending { ("<", "DESC") } else { (">", "ASC") };
+    let (mut filter, mut values) = ("TRUE".to_owned(), Vec::new());
+    if let Some(cursor) = &query.cursor {
+        let Place::Text(name) = &cursor.place else { return Err(StoreError::Cursor) };
+        filter = format!("(name, id) {comparison} (?1, ?2)");
+        values = vec![Value::Text(name.clone()), Value::Integer(cursor.id)];
+    }
+    // SQLite yields rows as they are asked for. PostgreSQL must know when to stop.
+    let mut end = String::new();
+    if conn.is_postgres() {
+        let (bitmap, test) = super::pushdown::bitmap(&selected, last_id);
+        values.push(bitmap);
+        filter = format!("{filter} AND get_bit(?{}, id) {test}", values.len());
+        end = format!("LIMIT {limit}");
+    }
+    let sql = format!("SELECT id, name FROM agent WHERE {filter} ORDER BY name {order}, id {order} {end}");
+    let mut statement = conn.prepare_cached(&sql)?;
+    let (mut rows, mut places) = (statement.query(params_from_iter(values))?, Vec::new());
+    while places.len() < limit
+        && let Some(row) = rows.next()?
+    {
+        let id = row.get(0)?;
+        if selected.contains(id) {
+            places.push((Place::Text(row.get(1)?), id));
+        }
+    }
+    Ok((total, places))
+}
+
+fn replaced(conn: &Connection) -> Result<IdSet, StoreError> {
+    let mut select = conn.prepare_cached("SELECT id FROM agent WHERE replaced_by IS NOT NULL")?;
+    let mut ids = IdSet::default();
+    for id in select.query_map([], |row| row.get(0))? {
+        ids.insert(id?);
+    }
+    Ok(ids)
+}
