@@ -28,9 +28,9 @@ def lacks(*commands):
 
 
 class Plane(Muster):
-    def __init__(self, world, lab, flags=()):
+    def __init__(self, world, lab, flags=(), label="plane", env=None, listen=(f"{wire.CLIENT}:4320", f"{wire.CLIENT}:5050")):
         self.lab, self.program = lab, binary()
-        super().__init__(world, "plane", tls=True, flags=flags, listen=(f"{wire.CLIENT}:4320", f"{wire.CLIENT}:5050"))
+        super().__init__(world, label, tls=True, flags=flags, env=env, listen=listen)
 
     def command(self, *argv):
         return self.lab.client(self.program, *argv)
