@@ -314,7 +314,11 @@ impl<H: Handler> Via<H> {
             Err(refused) => return bad_request(uid.to_bytes(), refused.to_string()),
         };
         let report = StatusReport { message, received, first: true };
-        if let Err(rejection) = self.shared.handler.admit(&agent, &report).await {
+        let admitted = match self.shared.admission.enter() {
+            Ok(_permit) => self.shared.handler.admit(&agent, &report).await,
+            Err(wait) => Err(Rejection::Unavailable(Overload { retry_after: Some(wait) })),
+        };
+        if let Err(rejection) = admitted {
             return self.reject(uid, rejection);
         }
         if let Some(before) = self.shared.agents.insert(agent.clone()) {

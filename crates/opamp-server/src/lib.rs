@@ -13,6 +13,7 @@
 //! [`agents`] (the live sessions); then, inside, `service` (one HTTP request), `exchange` (one message), `http`
 //! and `websocket` (the two transports), `listener` (sockets and TLS).
 
+mod admission;
 pub mod agent;
 pub mod agents;
 mod budget;
@@ -36,10 +37,11 @@ mod upload;
 mod visit;
 mod websocket;
 
+pub use admission::Admission;
 pub use agent::{Agent, CloseReason, Disconnect, Peer};
 pub use agents::Agents;
 pub use fallback::FallbackBody;
-pub use handler::{ConnectRequest, Direction, Handler, Overload, Refusal, Rejection, StatusReport};
+pub use handler::{ConnectRequest, Direction, Forwarding, Handler, Overload, Refusal, Rejection, StatusReport};
 pub use listener::TlsSource;
 pub use opamp_proto;
 pub use opamp_proto::server::Transport;

@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, watch};
 
 pub use opamp_proto::server::Transport;
 
+use crate::admission::Admission;
 use crate::agent::{Agent, CloseReason, Disconnect, Peer};
 use crate::agents::Agents;
 use crate::budget::Budget;
@@ -59,6 +60,7 @@ pub(crate) struct Shared<H: Handler> {
     pub(crate) traffic: Traffic,
     pub(crate) budget: Arc<Budget>,
     pub(crate) handshakes: Semaphore,
+    pub(crate) admission: Admission,
     pub(crate) codec: Codec,
     pub(crate) fallback: OnceLock<Fallback>,
     pub(crate) upload: OnceLock<Upload<H>>,
@@ -78,6 +80,7 @@ impl<H: Handler> Server<H> {
             traffic: Traffic::default(),
             budget: Budget::new(settings.max_in_flight),
             handshakes: Semaphore::new(settings.max_handshakes),
+            admission: Admission::new(),
             codec: Codec::new(&settings),
             fallback: OnceLock::new(),
             upload: OnceLock::new(),
@@ -190,6 +193,28 @@ impl<H: Handler> Server<H> {
     /// Ends the sessions of pollers that have been silent for too long. Call it every few seconds.
     pub fn sweep_pollers(&self) {
         pollers::sweep(&self.shared);
+    }
+
+    /// The limit on new sessions, and its metrics.
+    pub fn admission(&self) -> &Admission {
+        &self.shared.admission
+    }
+
+    /// Stops admitting agents for good, and closes the WebSockets with 1001 at even intervals within `period`, so that
+    /// they do not all reconnect to other servers at once. Polling agents keep their sessions. Call [`Self::close`]
+    /// afterwards.
+    pub async fn drain(&self, period: Duration) {
+        self.shared.admission.start_draining();
+        let sockets: Vec<_> = self.shared.sockets().values().cloned().collect();
+        let (start, count) = (tokio::time::Instant::now(), sockets.len() as f64);
+        for (index, socket) in sockets.into_iter().enumerate() {
+            if socket.strong_count() > 0 {
+                tokio::time::sleep_until(start + period.mul_f64(index as f64 / count)).await;
+            }
+            if let Some(outbox) = socket.upgrade() {
+                outbox.close(CloseReason::GoingAway);
+            }
+        }
     }
 
     /// Closes every connection with 1001 (CLOSE-4), and waits until all are closed, at most for `grace`.

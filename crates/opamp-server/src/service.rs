@@ -89,6 +89,11 @@ impl<H: Handler> OpampService<H> {
             Ok(transport) => transport,
             Err(response) => return *response,
         };
+        if transport == Transport::WebSocket
+            && let Err(wait) = self.shared.admission.check()
+        {
+            return unavailable(wait);
+        }
         let peer = request.extensions_mut().remove::<Arc<Peer>>().unwrap_or_default();
         let connect =
             ConnectRequest { method: request.method(), headers: request.headers(), peer: &peer, transport };

@@ -32,6 +32,8 @@ pub(crate) struct Wishes {
 pub(crate) struct Application {
     pub(crate) heard: Mutex<Vec<Heard>>,
     pub(crate) wishes: Mutex<Wishes>,
+    /// Admissions wait while a test holds it.
+    pub(crate) stall: tokio::sync::Mutex<()>,
     pub(crate) passed: Mutex<Vec<(InstanceUid, Direction, Vec<u8>)>>,
 }
 
@@ -65,6 +67,7 @@ impl Handler for Noting {
     }
 
     async fn admit(&self, agent: &Arc<Agent<Self>>, _: &StatusReport<'_>) -> Result<(), Rejection> {
+        drop(self.stall.lock().await);
         match self.wishes.lock().unwrap().rejection.clone() {
             Some(rejection) => Err(rejection),
             None => {
