@@ -15,7 +15,7 @@ mod target;
 mod transfer;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use age::secrecy::ExposeSecret;
@@ -24,6 +24,7 @@ use host_proto::id::{HostId, TaskId};
 use host_proto::task::{JOBS, Job, Outcome, Work};
 use model::hosting::{ProjectWorld, Task};
 use scheduler::Presence;
+use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
@@ -38,8 +39,8 @@ pub use transfer::backup_endpoint;
 
 use crate::Context;
 
-/// Where backups are, relative to the data directory.
-const DIRECTORY: &str = "volume-backups";
+/// Where volume backups are, relative to the blob store.
+pub const DIRECTORY: &str = "volume-backups";
 /// The name of the sealed age identity.
 const KEY: &str = "backup/age-identity";
 /// How long a host may take for a backup or restore.
@@ -58,9 +59,9 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    /// Discards what a crash left of incoming backups. The caller must own the data directory.
-    pub(crate) fn open(data_dir: &Path) -> Self {
-        let directory = data_dir.join(DIRECTORY);
+    /// Discards what a crash left of incoming backups. The caller must be the leader.
+    pub(crate) fn open(blobs: &FileBlobs) -> Self {
+        let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
         Self { directory, changes: Mutex::default(), creating_key: Mutex::default(), wake: Notify::new() }
     }

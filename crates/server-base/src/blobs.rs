@@ -1,8 +1,12 @@
 //! The blob store: uploads under /api/v1/blobs, and expiry of blobs that nothing refers to.
 //! Small blobs are sealed in the database; [`files`] holds large ones, and [`download`] serves those.
 
+pub mod backend;
+pub mod claim;
 pub mod download;
 pub mod files;
+pub mod location;
+pub mod s3;
 
 use api::uploads::BlobList;
 use axum::Json;

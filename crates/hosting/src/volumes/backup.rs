@@ -12,6 +12,8 @@ use model::hosting::{ProjectWorld, Replica, Task, TaskKind, VolumePlace};
 use scheduler::Presence;
 use scheduler::restore::{RESTORING, plain_name, users};
 use serde_json::json;
+use server_base::blobs::location::BlobLocation;
+use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::hosting::backups::Filter;
@@ -20,7 +22,7 @@ use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
-use super::target::TargetRecord;
+use super::target::{TargetRecord, remote};
 use super::{changed, invalid, schedule, transfer};
 use crate::Context;
 
@@ -70,6 +72,9 @@ pub(super) fn check_command(field: &str, command: &str) -> Result<(), ApiError> 
 /// Where a target keeps its files.
 pub(super) async fn target_location(context: &Context, name: &str) -> Result<String, ApiError> {
     if name == SERVER_TARGET {
+        if let bucket @ BlobLocation::S3 { .. } = context.blobs.backend().location() {
+            return Ok(format!("{bucket}/{}", super::DIRECTORY));
+        }
         let directory = &context.backups.directory;
         return Ok(std::path::absolute(directory).as_ref().unwrap_or(directory).display().to_string());
     }
@@ -303,13 +308,12 @@ async fn upload(
     target: Option<TargetRecord>,
 ) -> Result<(), String> {
     let file = backup.file.as_ref().ok_or("it has no file")?;
-    let stored = match target {
+    let stored = match remote(context, target, &backup.key)? {
         None => transfer::read_local(context, backup).await,
-        Some(target) => {
-            let object = target.object(context, &backup.key)?;
-            let written = object.write(&context.backups.directory.join(&backup.key), file.size).await;
+        Some(object) => {
+            let written = object.write(&context.backups.directory.join(&backup.key)).await;
             written.map_err(|error| format!("cannot upload to {}: {error}", backup.target))?;
-            object.read().await
+            object.read(None).await.map_err(describe)
         }
     };
     let verified = async { transfer::verify(stored?, file).await }.await;
@@ -322,7 +326,9 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
         (it.state, it.error, it.finished_at) = (BackupState::Succeeded, None, Some(clock::now().0));
         was_uploading
     };
-    if context.store.change_record(&backup.id, None, end).await?.is_some() && backup.target != SERVER_TARGET {
+    let is_uploaded = backup.target != SERVER_TARGET
+        || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
+    if context.store.change_record(&backup.id, None, end).await?.is_some() && is_uploaded {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
     }
     schedule::apply_retention(context, backup).await
@@ -355,8 +361,11 @@ async fn delete_files(
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
         _ => {}
     }
-    match target.filter(|_| backup.file.is_some()) {
-        Some(target) => target.object(context, &backup.key)?.delete().await,
+    if backup.file.is_none() {
+        return Ok(());
+    }
+    match remote(context, target, &backup.key)? {
+        Some(object) => object.delete().await.map_err(describe),
         None => Ok(()),
     }
 }

@@ -1,31 +1,22 @@
 //! S3 targets. Credentials are always explicit: nothing is read from the environment or from instance metadata.
 
-use std::path::Path;
 use std::time::Duration;
 
 use api::volumes::{BackupTarget, SetBackupTarget};
 use axum::http::Uri;
-use bytes::Bytes;
-use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::path::Path as ObjectPath;
-use object_store::{Certificate, ClientOptions, ObjectStoreExt, RetryConfig};
+use futures_util::TryStreamExt;
+use object_store::aws::AmazonS3Builder;
+use object_store::{Certificate, ClientOptions, RetryConfig};
 use serde::{Deserialize, Serialize};
+use server_base::blobs::s3::{Object, describe};
 use server_base::http::problem::ApiError;
 use store::SealedSecret;
 use store::hosting::backups::{Record, Table};
-use tokio::io::AsyncReadExt;
 
 use super::invalid;
 use crate::Context;
 
-const PART: u64 = 8 << 20;
-const MAX_PARTS: u64 = 10_000;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A stream of a file's bytes.
-pub(super) type Chunks = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// A stored target.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -136,7 +127,7 @@ impl TargetRecord {
         if let Some(endpoint) = &self.endpoint {
             builder = builder.with_endpoint(endpoint.trim_end_matches('/'));
         }
-        Ok(Object { s3: builder.build().map_err(describe)?, path: path.into() })
+        Ok(Object::new(builder.build().map_err(describe)?, path))
     }
 
     /// Writes, reads and deletes a test object.
@@ -144,78 +135,23 @@ impl TargetRecord {
         let name = format!("muster-test-{}", server_base::random::number(u64::MAX));
         let object = self.object(context, &name)?;
         let probe = async {
-            object.s3.put(&object.path, name.clone().into()).await.map_err(describe)?;
-            let read = object.read().await?.try_next().await.map_err(describe)?;
-            object.delete().await?;
+            object.put(name.clone().into()).await.map_err(describe)?;
+            let read = object.read(None).await.map_err(describe)?.try_next().await.map_err(describe)?;
+            object.delete().await.map_err(describe)?;
             read.map(drop).ok_or_else(|| "the test object came back empty".to_owned())
         };
         tokio::time::timeout(PROBE_TIMEOUT, probe).await.map_err(|_| "no response within 30 s")?
     }
 }
 
-/// An object in a bucket.
-pub(super) struct Object {
-    s3: AmazonS3,
-    path: ObjectPath,
-}
-
-impl Object {
-    /// Uploads a file of `size` bytes, one part at a time.
-    pub(super) async fn write(&self, file: &Path, size: u64) -> Result<(), String> {
-        let mut file = tokio::fs::File::open(file).await.map_err(describe)?;
-        let part_size = PART.max(size.div_ceil(MAX_PARTS));
-        let mut next_part = async || {
-            let mut part = Vec::with_capacity(usize::try_from(part_size.min(size)).unwrap_or(0));
-            (&mut file).take(part_size).read_to_end(&mut part).await.map(|_| part).map_err(describe)
-        };
-        if size <= part_size {
-            return self.s3.put(&self.path, next_part().await?.into()).await.map(drop).map_err(describe);
-        }
-        let mut upload = self.s3.put_multipart(&self.path).await.map_err(describe)?;
-        let parts = async {
-            for _ in 0..size.div_ceil(part_size) {
-                upload.put_part(next_part().await?.into()).await.map_err(describe)?;
-            }
-            upload.complete().await.map(drop).map_err(describe)
-        };
-        let result = parts.await;
-        if result.is_err() {
-            let _ = upload.abort().await;
-        }
-        result
+/// Where a backup is kept: at its target, or in the blob store if that is a bucket. `None` for a local file.
+pub(super) fn remote(
+    context: &Context,
+    target: Option<TargetRecord>,
+    key: &str,
+) -> Result<Option<Object>, String> {
+    match target {
+        Some(target) => target.object(context, key).map(Some),
+        None => Ok(context.blobs.backend().object(&format!("{}/{key}", super::DIRECTORY))),
     }
-
-    pub(super) async fn read(&self) -> Result<Chunks, String> {
-        Ok(self
-            .s3
-            .get(&self.path)
-            .await
-            .map_err(describe)?
-            .into_stream()
-            .map_err(std::io::Error::other)
-            .boxed())
-    }
-
-    pub(super) async fn delete(&self) -> Result<(), String> {
-        match self.s3.delete(&self.path).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(describe(error)),
-        }
-    }
-}
-
-/// An error in one bounded line. An S3 error document is reduced to its code and message.
-pub(super) fn describe(error: impl std::error::Error) -> String {
-    let mut text = error.to_string();
-    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split('<').next()?.to_owned());
-    if let Some(code) = element("Code") {
-        text = format!("{code}: {}", element("Message").unwrap_or_default());
-    } else if let Some(cause) =
-        std::iter::successors(error.source(), |it| it.source()).last().map(ToString::to_string)
-        && !text.contains(&cause)
-    {
-        text = format!("{text}: {cause}");
-    }
-    let text = text.split_once("error sending request: ").map_or(text.as_str(), |(_, cause)| cause);
-    text.chars().map(|it| if it.is_control() { ' ' } else { it }).take(600).collect()
 }

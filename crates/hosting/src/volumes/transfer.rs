@@ -19,6 +19,7 @@ use host_proto::id::HostId;
 use host_proto::task::backup::BACKUPS_PATH;
 use model::TokenHash;
 use server_base::blobs::files::disk_error;
+use server_base::blobs::s3::{Chunks, describe};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathPart;
@@ -28,7 +29,7 @@ use tempfile::NamedTempFile;
 use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 
 use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
-use super::target::{Chunks, TargetRecord, describe};
+use super::target::{TargetRecord, remote};
 use crate::Context;
 
 /// The directory of files that are being received. No project has this name.
@@ -158,12 +159,13 @@ async fn send(
     let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
     let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
     let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
-    let chunks = match (
-        read_local(&context, &backup).await,
-        context.store.record::<TargetRecord>(&backup.target).await?,
-    ) {
-        (Err(_), Some(target)) => target.object(&context, &backup.key).map_err(unreadable)?.read().await,
-        (local, _) => local,
+    let target = context.store.record::<TargetRecord>(&backup.target).await?;
+    let chunks = match read_local(&context, &backup).await {
+        Ok(chunks) => Ok(chunks),
+        Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
+            Some(object) => object.read(None).await.map_err(describe),
+            None => Err(error),
+        },
     };
     let (input, identity) =
         (StreamReader::new(chunks.map_err(unreadable)?), super::identity(&context).await?);

@@ -8,9 +8,11 @@ use std::os::unix::fs::FileExt;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
+use futures_util::TryStreamExt;
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use super::files::{FileBlobs, is_digest};
+use super::files::{FileBlobs, is_digest, key};
+use super::s3::Object;
 
 /// Small enough to still be in the CPU cache when TLS encrypts it.
 const CHUNK: u64 = 64 << 10;
@@ -20,8 +22,22 @@ pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io
     if !is_digest(sha256) {
         return Err(io::ErrorKind::NotFound.into());
     }
-    let file = tokio::fs::File::open(blobs.path(sha256)).await?;
-    let (size, tag) = (file.metadata().await?.len(), format!("\"{sha256}\""));
+    let key = key(sha256);
+    if let Some(object) = blobs.backend().object(&key) {
+        return ranged(sha256, object.size().await?, headers, |range| stream_object(object, range));
+    }
+    let file = tokio::fs::File::open(blobs.backend().path(&key)).await?;
+    let (size, file) = (file.metadata().await?.len(), file.into_std().await);
+    ranged(sha256, size, headers, |range| stream(file, range))
+}
+
+fn ranged(
+    sha256: &str,
+    size: u64,
+    headers: &HeaderMap,
+    body: impl FnOnce(Range<u64>) -> Body,
+) -> io::Result<Response> {
+    let tag = format!("\"{sha256}\"");
     let unchanged = headers.get(header::IF_RANGE).is_none_or(|known| *known == tag);
     let range =
         headers.get(header::RANGE).filter(|_| unchanged).and_then(|value| range(value.to_str().ok()?, size));
@@ -41,7 +57,7 @@ pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io
         }
     };
     let response = response.header(header::CONTENT_LENGTH, range.end - range.start);
-    response.body(stream(file.into_std().await, range)).map_err(io::Error::other)
+    response.body(body(range)).map_err(io::Error::other)
 }
 
 /// The bytes that a Range header selects. `None` for anything but one valid range: then the header is ignored.
@@ -54,6 +70,15 @@ fn range(header: &str, size: u64) -> Option<Range<u64>> {
             (first <= last).then(|| first..last.saturating_add(1).min(size))
         }
     }
+}
+
+/// The download starts when the body is read, so a HEAD request causes none.
+fn stream_object(object: Object, range: Range<u64>) -> Body {
+    if range.is_empty() {
+        return Body::empty();
+    }
+    let chunks = futures_util::stream::once(async move { object.read(Some(range)).await }).try_flatten();
+    Body::from_stream(chunks.inspect_err(|error| tracing::warn!(%error, "cannot read from the blob store")))
 }
 
 fn stream(file: File, range: Range<u64>) -> Body {

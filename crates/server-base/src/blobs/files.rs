@@ -1,8 +1,7 @@
-//! The blob store's file backend, for large content: one immutable, unencrypted file per SHA-256. An upload is streamed
-//! to a temporary file and renamed once it is on disk. The database decides which files are in use.
+//! Large blobs: one immutable, unencrypted file per SHA-256. An upload is streamed to a temporary file, and stored once
+//! it is complete. The database decides which files are in use. In a cluster, only the leader uploads and deletes.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,16 +10,18 @@ use axum::http::header;
 use futures_util::StreamExt;
 use sha2::{Digest, Sha256};
 use store::Store;
-use tempfile::{NamedTempFile, TempPath};
+use tempfile::TempPath;
 use tokio::fs;
 use tokio::io::{AsyncWriteExt, BufWriter};
 use tokio::sync::{RwLock, RwLockReadGuard};
 
+use super::backend::{Backend, UPLOADS, remove_abandoned};
 use crate::http::problem::ApiError;
 
-/// Where the files are, relative to the data directory.
+/// Where the files are, relative to the blob store.
 pub const DIRECTORY: &str = "blobs/sha256";
-const UPLOADS: &str = "blobs/uploads";
+/// The setting with the last blob that garbage collection deleted.
+const COLLECTED: &str = "blob_collected";
 /// How long an upload may send nothing.
 const STALL: Duration = Duration::from_secs(60);
 
@@ -29,10 +30,10 @@ pub fn is_digest(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// The file blobs of one data directory. Clones share them.
+/// The file blobs of one installation. Clones share them.
 #[derive(Debug, Clone)]
 pub struct FileBlobs {
-    data_dir: PathBuf,
+    backend: Backend,
     /// Held exclusively by garbage collection.
     collecting: Arc<RwLock<()>>,
 }
@@ -97,14 +98,18 @@ impl PartialUpload {
 }
 
 impl FileBlobs {
-    /// Opens the store and discards uploads that a crash interrupted. The caller must own the data directory.
-    pub fn open(data_dir: &Path) -> Self {
-        let _ = std::fs::remove_dir_all(data_dir.join(UPLOADS));
-        Self { data_dir: data_dir.to_owned(), collecting: Arc::default() }
+    /// Opens the store and discards uploads that a crash interrupted: all of them, unless other servers share the store.
+    pub fn open(backend: Backend, is_shared: bool) -> Self {
+        match is_shared {
+            true => remove_abandoned(&backend.path(UPLOADS)),
+            false => drop(std::fs::remove_dir_all(backend.path(UPLOADS))),
+        }
+        Self { backend, collecting: Arc::default() }
     }
 
-    pub(super) fn path(&self, sha256: &str) -> PathBuf {
-        self.data_dir.join(DIRECTORY).join(sha256)
+    /// The directory or bucket.
+    pub const fn backend(&self) -> &Backend {
+        &self.backend
     }
 
     /// Streams a request body of at most `limit` bytes to disk.
@@ -114,20 +119,23 @@ impl FileBlobs {
 
     /// Starts an upload that can span several requests.
     pub async fn begin(&self) -> Result<PartialUpload, ApiError> {
-        let uploads = self.data_dir.join(UPLOADS);
-        fs::create_dir_all(&uploads).await.map_err(disk_error)?;
-        let path = NamedTempFile::new_in(uploads).map_err(disk_error)?.into_temp_path();
+        let path = self.backend.temporary().map_err(disk_error)?;
         Ok(PartialUpload { path, digest: Sha256::new(), size: 0 })
     }
 
     /// Moves an upload into the store, durably. Hold the guard until the database refers to the blob.
     pub async fn commit(&self, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
         let guard = self.collecting.read().await;
-        let directory = self.data_dir.join(DIRECTORY);
-        fs::create_dir_all(&directory).await.map_err(disk_error)?;
-        upload.path.persist(self.path(&upload.sha256)).map_err(|error| disk_error(error.error))?;
-        for parent in [directory, self.data_dir.join("blobs"), self.data_dir.clone()] {
-            fs::File::open(parent).await.map_err(disk_error)?.sync_all().await.map_err(disk_error)?;
+        let key = key(&upload.sha256);
+        match self.backend.persist(upload.path, &key).await {
+            Err(error) if self.backend.object(&key).is_some() => {
+                tracing::error!(%error, "cannot write to the blob store {}", self.backend.location());
+                return Err(ApiError::unavailable(
+                    "cannot write to the blob store; see the server's log",
+                    STALL,
+                ));
+            }
+            other => other.map_err(disk_error)?,
         }
         Ok(guard)
     }
@@ -135,22 +143,28 @@ impl FileBlobs {
     /// Deletes the files that nothing refers to. A failure is logged, and the next call tries again.
     pub async fn collect_garbage(&self, store: &Store) {
         let _exclusive = self.collecting.write().await;
+        remove_abandoned(&self.backend.path(UPLOADS));
         let collect = async {
+            let stored = self.backend.list(DIRECTORY).await?;
             let used = store.file_blobs().await.map_err(io::Error::other)?;
-            let mut entries = fs::read_dir(self.data_dir.join(DIRECTORY)).await?;
-            while let Some(entry) = entries.next_entry().await? {
-                if entry.file_name().to_str().is_some_and(|name| is_digest(name) && !used.contains(name)) {
-                    fs::remove_file(entry.path()).await?;
+            for name in stored.iter().filter(|name| is_digest(name) && !used.contains(*name)) {
+                if store.is_shared() {
+                    // This write fails after an eviction, when the next leader may be uploading the same blob.
+                    store.put_setting(COLLECTED, name).await.map_err(io::Error::other)?;
                 }
+                self.backend.delete(&key(name)).await?;
             }
             io::Result::Ok(())
         };
-        if let Err(error) = collect.await
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = collect.await {
             tracing::warn!(%error, "cannot delete unused blobs");
         }
     }
+}
+
+/// A blob's key in the [`Backend`].
+pub fn key(sha256: &str) -> String {
+    format!("{DIRECTORY}/{sha256}")
 }
 
 /// The API's error for a failed write.
