@@ -1,11 +1,17 @@
 //! What an operator does at the machine itself, beside a server that may be running.
 
+pub(crate) mod migrate;
+
 use std::path::Path;
 
 use server_base::clock;
-use store::{AuditEntry, Expected, OpenOptions, Store, StoreError, UserChange};
+use server_base::secrets::{KeyError, MasterKey};
+use store::{AuditEntry, Expected, StoreError, UserChange};
 
-use crate::setup::{ADMIN, SetupError, new_password};
+pub use migrate::{MigrateError, Migrated, Progress, migrate_database};
+
+use crate::config::Storage;
+use crate::setup::{ADMIN, SetupError, blocking, new_password};
 
 /// Why a login cannot be reset.
 #[derive(Debug, thiserror::Error)]
@@ -30,14 +36,13 @@ impl From<StoreError> for ResetError {
 
 /// Gives a user (`admin` when none is named) a new password, which is returned, and ends the user's sessions. Works
 /// while the server runs: it looks sessions up for each request.
-pub async fn reset_login(data_dir: &Path, user: Option<&str>, version: &str) -> Result<String, ResetError> {
-    let path = data_dir.join(crate::config::DATABASE);
-    if !path.exists() {
-        return Err(ResetError::NoDatabase(path));
+pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -> Result<String, ResetError> {
+    storage.check_marker().map_err(SetupError::from)?;
+    if storage.database_url.is_none() && !storage.database().exists() {
+        return Err(ResetError::NoDatabase(storage.database()));
     }
-    let options = OpenOptions::administer(path, version);
-    let opened = tokio::task::spawn_blocking(move || Store::open(options, clock::now())).await;
-    let store = opened.map_err(|error| SetupError::Random(std::io::Error::other(error)))??;
+    let (storage, version) = (storage.clone(), version.to_owned());
+    let store = blocking(move || storage.administer(&version)).await?.map_err(SetupError::from)?;
     let name = user.unwrap_or(ADMIN);
     store.user_by_name(name).await?.ok_or_else(|| ResetError::NoUser(name.to_owned()))?;
     let (password, hash) = new_password().await?;
@@ -47,4 +52,14 @@ pub async fn reset_login(data_dir: &Path, user: Option<&str>, version: &str) -> 
     store.change_user(name, change, Expected::Any, entry).await?;
     tokio::task::spawn_blocking(move || store.close()).await.ok();
     Ok(password)
+}
+
+/// Creates a key file unless it exists, and returns the key's ID.
+pub fn generate_key(path: &Path) -> Result<String, KeyError> {
+    Ok(MasterKey::load_or_make(path, None)?.id().to_owned())
+}
+
+/// A runtime for the asynchronous steps of a blocking command. Its worker keeps S3 connections alive between steps.
+pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()
 }

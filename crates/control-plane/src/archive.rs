@@ -85,6 +85,12 @@ pub enum ArchiveError {
     /// The key file is not the right one.
     #[error(transparent)]
     Key(#[from] server_base::secrets::KeyError),
+    /// The flags do not lead to an installation.
+    #[error(transparent)]
+    Locate(#[from] crate::LocateError),
+    /// The restored data cannot be copied to PostgreSQL or the blob store.
+    #[error(transparent)]
+    Migrate(#[from] crate::admin::MigrateError),
     /// The database cannot be copied or read.
     #[error(transparent)]
     Store(#[from] store::StoreError),

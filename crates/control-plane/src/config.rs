@@ -1,5 +1,7 @@
 //! What an operator sets: [`RawConfig`] as it was typed, [`Config`] as it was checked. An error names the flag.
 
+mod storage;
+
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -13,6 +15,14 @@ pub use server_base::clock::parse_duration;
 use server_base::http::client_address::TrustedProxies;
 
 pub use hosting::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE};
+pub use storage::{BlobLocation, DatabaseUrl, Storage};
+
+/// The default of `--cluster-listen`.
+pub const DEFAULT_CLUSTER_LISTEN: &str = "0.0.0.0:5051";
+/// The default of `--max-admissions`.
+pub const DEFAULT_MAX_ADMISSIONS: u64 = 10_000;
+/// The default of `--drain-timeout` on PostgreSQL. With the rest of the shutdown, it fits Kubernetes' 30 s grace period.
+const CLUSTER_DRAIN: Duration = Duration::from_secs(20);
 
 /// The database's file in the data directory.
 pub(crate) const DATABASE: &str = "muster.db";
@@ -61,6 +71,18 @@ pub struct RawConfig {
     pub network_range: String,
     /// Addresses of hosts in the mesh; empty: 10.98.0.0/16.
     pub mesh_range: String,
+    /// `--database-url`: PostgreSQL instead of SQLite.
+    pub database_url: Option<DatabaseUrl>,
+    /// `--cluster-listen`: where other servers connect. Used only with PostgreSQL.
+    pub cluster_listen: String,
+    /// `--cluster-advertise`: the `HOST:PORT` at which other servers reach this one.
+    pub cluster_advertise: Option<String>,
+    /// `--blob-store`: a directory or `s3://BUCKET/PREFIX`; the data directory by default.
+    pub blob_store: Option<String>,
+    /// `--drain-timeout`: how long shutdown takes to disconnect agents; 20 s on PostgreSQL and 0 on SQLite by default.
+    pub drain_timeout: Option<String>,
+    /// `--max-admissions`: how many connecting agents may wait for the database at once; 0: no limit.
+    pub max_admissions: u64,
 }
 
 /// Checked settings.
@@ -84,6 +106,18 @@ pub struct Config {
     pub(crate) ranges: Ranges,
     /// How long changes of agents are collected before they are written.
     pub(crate) write_behind: Duration,
+    /// PostgreSQL, or `None` for SQLite.
+    pub database_url: Option<DatabaseUrl>,
+    /// Where other servers connect.
+    pub cluster_listen: SocketAddr,
+    /// The `HOST:PORT` at which other servers reach this one.
+    pub cluster_advertise: Option<String>,
+    /// Where large files are stored, or `None` for the data directory.
+    pub blob_store: Option<BlobLocation>,
+    /// The period over which shutdown disconnects agents.
+    pub drain_timeout: Duration,
+    /// How many connecting agents may wait for the database at once.
+    pub max_admissions: usize,
 }
 
 /// Where TLS comes from.
@@ -157,6 +191,12 @@ impl RawConfig {
             network_range: String::new(),
             mesh_range: String::new(),
             version: version.into(),
+            database_url: None,
+            cluster_listen: DEFAULT_CLUSTER_LISTEN.to_owned(),
+            cluster_advertise: None,
+            blob_store: None,
+            drain_timeout: None,
+            max_admissions: DEFAULT_MAX_ADMISSIONS,
         }
     }
 
@@ -187,7 +227,36 @@ impl RawConfig {
             let reason = format!("{} uses http, but this server serves HTTPS; use https://", url.text);
             return wrong("--public-url", reason);
         }
+        let Storage { database_url, blob_store, .. } =
+            Storage::new(&self.data_dir, self.database_url, self.blob_store.as_deref())?;
+        let cluster_listen = address("--cluster-listen", &self.cluster_listen, 5051)?;
+        if database_url.is_some() {
+            if self.key_file.is_none() {
+                let reason = "is required with --database-url, and every server needs the same key; create one \
+                              with `muster admin generate-key FILE`, or pass master.key of a migrated installation";
+                return wrong("--key-file", reason);
+            }
+            if cluster_listen.port() != 0 && [opamp_listen, listen].contains(&cluster_listen) {
+                return wrong(
+                    "--cluster-listen",
+                    format!("{cluster_listen} is used twice; choose another port"),
+                );
+            }
+        }
         Ok(Config {
+            drain_timeout: drain_timeout(self.drain_timeout.as_deref(), database_url.is_some())?,
+            max_admissions: usize::try_from(self.max_admissions)
+                .ok()
+                .filter(|max| *max > 0)
+                .unwrap_or(usize::MAX),
+            database_url,
+            cluster_listen,
+            cluster_advertise: self
+                .cluster_advertise
+                .filter(|text| !text.is_empty())
+                .map(advertised)
+                .transpose()?,
+            blob_store,
             key_file: self.key_file.unwrap_or_else(|| self.data_dir.join("master.key")),
             data_dir: self.data_dir,
             opamp_listen,
@@ -207,6 +276,30 @@ impl RawConfig {
             write_behind: Duration::from_secs(1),
         })
     }
+}
+
+fn drain_timeout(text: Option<&str>, is_cluster: bool) -> Result<Duration, ConfigError> {
+    let Some(text) = text else { return Ok(if is_cluster { CLUSTER_DRAIN } else { Duration::ZERO }) };
+    match duration("--drain-timeout", text)?.unwrap_or_default() {
+        timeout if timeout > Duration::from_hours(1) => wrong("--drain-timeout", "must be at most 1h"),
+        timeout => Ok(timeout),
+    }
+}
+
+fn advertised(text: String) -> Result<String, ConfigError> {
+    let is_reachable = |authority: http::uri::Authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        !host.is_empty()
+            && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+            && authority.port_u16().is_some_and(|port| port != 0)
+    };
+    if text.contains('@') || !text.parse().is_ok_and(is_reachable) {
+        return wrong(
+            "--cluster-advertise",
+            "must be a HOST:PORT that other servers can reach, such as 10.0.0.1:5051",
+        );
+    }
+    Ok(text)
 }
 
 /// A block of addresses with at least so many of them that `most` leading bits are the same at most.
@@ -239,6 +332,15 @@ impl Config {
     pub fn with_write_behind(mut self, interval: Duration) -> Self {
         self.write_behind = interval;
         self
+    }
+
+    pub(crate) fn storage(&self) -> Storage {
+        let Self { data_dir, database_url, blob_store, .. } = self;
+        Storage {
+            data_dir: data_dir.clone(),
+            database_url: database_url.clone(),
+            blob_store: blob_store.clone(),
+        }
     }
 
     pub(crate) fn database(&self) -> PathBuf {
@@ -349,7 +451,15 @@ mod tests {
     #[test]
     fn a_wrong_setting_names_its_flag() {
         type Change = fn(&mut RawConfig);
-        let cases: [(&str, Change); 15] = [
+        let cases: [(&str, Change); 23] = [
+            ("--database-url", |raw| raw.database_url = Some("mysql://db/muster".to_owned().into())),
+            ("--key-file", |raw| raw.database_url = Some("postgres://db/muster".to_owned().into())),
+            ("--cluster-listen", |raw| raw.cluster_listen = "5051".to_owned()),
+            ("--cluster-advertise", |raw| raw.cluster_advertise = Some("server-1".to_owned())),
+            ("--cluster-advertise", |raw| raw.cluster_advertise = Some("0.0.0.0:5051".to_owned())),
+            ("--blob-store", |raw| raw.blob_store = Some("gs://bucket".to_owned())),
+            ("--drain-timeout", |raw| raw.drain_timeout = Some("soon".to_owned())),
+            ("--drain-timeout", |raw| raw.drain_timeout = Some("2h".to_owned())),
             ("--opamp-listen", |raw| raw.opamp_listen = "4320".to_owned()),
             ("--opamp-listen", |raw| raw.opamp_listen = "127.0.0.1:5050".to_owned()),
             ("--listen", |raw| raw.listen = "nowhere:80".to_owned()),
@@ -410,6 +520,18 @@ mod tests {
         assert_eq!(config.max_message.bytes(), 64 << 20);
         assert_eq!((config.max_agents, config.agent_expiry), (Some(5), None));
         assert_eq!(config.key_file, PathBuf::from("/nowhere/master.key"));
+    }
+
+    #[test]
+    fn postgresql_drains_by_default_and_its_password_is_hidden() {
+        assert_eq!(raw().check().unwrap().drain_timeout, Duration::ZERO);
+        let url = "postgres://muster:hunter2@db/muster".to_owned();
+        let raw = RawConfig { database_url: Some(url.into()), key_file: Some("key".into()), ..raw() };
+        let config = raw.clone().check().unwrap();
+        assert_eq!(config.drain_timeout, Duration::from_secs(20));
+        assert!(!format!("{raw:?} {config:?}").contains("hunter2"));
+        let immediate = RawConfig { drain_timeout: Some("0".to_owned()), ..raw };
+        assert_eq!(immediate.check().unwrap().drain_timeout, Duration::ZERO);
     }
 
     #[test]

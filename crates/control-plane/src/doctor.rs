@@ -4,6 +4,7 @@
 mod certificate;
 mod data;
 mod machine;
+mod shared;
 
 pub(crate) use data::is_locked;
 
@@ -14,9 +15,9 @@ use serde::Serialize;
 /// What is looked at: the server's flags.
 #[derive(Debug, Clone)]
 pub struct Subject {
-    /// `--data-dir`.
-    pub data_dir: PathBuf,
-    /// Whether somebody named it: then it must be there.
+    /// `--data-dir`, `--database-url` and `--blob-store`.
+    pub storage: crate::config::Storage,
+    /// Whether somebody named the data directory: then it must be there.
     pub is_data_dir_named: bool,
     /// `--key-file`.
     pub key_file: Option<PathBuf>,

@@ -1,6 +1,8 @@
 //! What a server needs before it can serve, made where it is missing: the directory, the database, the key, the
 //! certificate authority, a login, an enrolment token. Everything that is made is durable before it is shown.
 
+mod postgres;
+
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -8,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 use model::{EnrolmentToken, Role, UnixMillis};
 use server_base::auth::{HashError, hash_password};
+use server_base::blobs::backend::Backend;
+use server_base::blobs::claim::{self, ClaimError};
+use server_base::blobs::files::FileBlobs;
 use server_base::ca::{Authority, CaError, CertificateSource, FilesError, server_names};
 use server_base::clock;
 use server_base::random;
@@ -20,6 +25,7 @@ use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
 use crate::config::{Config, DATABASE, TlsChoice};
+use crate::installation::{self, LocateError, POSTGRES_MARKER, write_atomically};
 
 /// The user that a first start makes.
 pub(crate) const ADMIN: &str = "admin";
@@ -58,6 +64,15 @@ pub enum SetupError {
     /// The database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The certificates between servers cannot be made.
+    #[error(transparent)]
+    ClusterTls(#[from] server_base::cluster::TlsError),
+    /// The flags do not lead to this installation's database.
+    #[error(transparent)]
+    Locate(#[from] LocateError),
+    /// The blob store is not this installation's.
+    #[error(transparent)]
+    Blobs(#[from] ClaimError),
     /// The key file cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
@@ -100,7 +115,7 @@ impl std::fmt::Debug for FirstStart {
 #[derive(Debug)]
 pub(crate) struct Ready {
     pub(crate) store: Store,
-
+    pub(crate) blobs: FileBlobs,
     pub(crate) sealer: Sealer,
     pub(crate) certificates: Option<CertificateSource>,
     pub(crate) first_start: FirstStart,
@@ -108,16 +123,55 @@ pub(crate) struct Ready {
     pub(crate) restored_at: Option<String>,
 }
 
-/// Prepares everything.
+/// Prepares everything. Servers may do this at the same time on one database. One that fails leaves the cluster again.
 pub(crate) async fn prepare(config: &Config) -> Result<Ready, SetupError> {
+    let storage = config.storage();
+    storage.check_marker()?;
+    let backend = storage.blobs()?;
     make_directory(&config.data_dir)?;
+    let key = match &config.database_url {
+        Some(url) => Some(postgres::check(config, url).await?),
+        None => None,
+    };
     let store = open(config).await?;
-    let sealer = sealer(config, &store).await?;
-    let certificates = certificates(config, &store, &sealer).await?;
-    let first_start = first_start(&store).await?;
-    let restored_at = restored(&store).await?;
+    let ready = initialize(config, store.clone(), key, backend).await;
+    if ready.is_err() && store.is_shared() {
+        // If this fails too, the lease expires.
+        let _ = store.leave().await;
+    }
+    ready
+}
 
-    Ok(Ready { store, sealer, certificates, first_start, restored_at })
+async fn initialize(
+    config: &Config,
+    store: Store,
+    key: Option<MasterKey>,
+    backend: Backend,
+) -> Result<Ready, SetupError> {
+    let sealer = match key {
+        Some(key) => Sealer::new(&key),
+        None => sealer(config, &store).await?,
+    };
+    if store.is_shared() || config.blob_store.is_some() || store.setting(claim::MARKER).await?.is_some() {
+        claim::claim(&backend, &store).await?;
+    }
+    if let Some(url) = &config.database_url {
+        let failed =
+            |source| SetupError::Directory { action: "write to", path: config.data_dir.clone(), source };
+        installation::mark(&config.data_dir, url).map_err(failed)?;
+    }
+    let blobs = FileBlobs::open(backend, store.is_shared());
+    let certificates = certificates(config, &store, &sealer).await?;
+    let restored_at = restored(&store).await?;
+    let first_start = first_start(&store).await?;
+    Ok(Ready { store, blobs, sealer, certificates, first_start, restored_at })
+}
+
+/// Runs blocking work off the runtime.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, SetupError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| SetupError::Random(io::Error::other(error)))
 }
 
 /// The directory holds keys and hashes: nobody else looks into it. One that is not ours, such as `/tmp` or a home,
@@ -130,7 +184,7 @@ fn make_directory(path: &Path) -> Result<(), SetupError> {
         let entries: Vec<_> = fs::read_dir(path).and_then(|all| all.collect()).map_err(failed("read"))?;
         // The root of a fresh ext4 volume holds that one.
         let is_used = entries.iter().any(|entry| entry.file_name() != "lost+found");
-        if is_used && !path.join(DATABASE).exists() {
+        if is_used && ![DATABASE, POSTGRES_MARKER].iter().any(|name| path.join(name).exists()) {
             return Err(SetupError::Shared { path: path.to_owned(), mode: mode & 0o7777 });
         }
         fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(failed("protect"))?;
@@ -139,9 +193,8 @@ fn make_directory(path: &Path) -> Result<(), SetupError> {
 }
 
 async fn open(config: &Config) -> Result<Store, SetupError> {
-    let options = OpenOptions::serve(config.database(), config.version.clone());
-    let opened = tokio::task::spawn_blocking(move || Store::open(options, clock::now())).await;
-    match opened.map_err(|error| SetupError::Random(io::Error::other(error)))? {
+    let options = config.storage().options(OpenOptions::serve(config.database(), config.version.clone()));
+    match blocking(move || Store::open(options, clock::now())).await? {
         Err(StoreError::InUse { .. }) => Err(SetupError::InUse(config.data_dir.clone())),
         other => Ok(other?),
     }
@@ -178,18 +231,15 @@ async fn certificates(
 }
 
 async fn authority(store: &Store, sealer: &Sealer, now: OffsetDateTime) -> Result<Authority, SetupError> {
-    if let Some(certificate) = store.setting(CA_CERTIFICATE).await? {
-        let sealed = store.secret(CA_KEY).await?.ok_or(CaError::Damaged)?;
-        let key = sealer.open(CA_KEY, &sealed)?;
-        let key = std::str::from_utf8(&key).map_err(|_| CaError::Damaged)?;
-        return Ok(Authority::load(&certificate, key)?);
+    if store.setting(CA_CERTIFICATE).await?.is_none() {
+        let (authority, key) = Authority::generate(now)?;
+        let key = (CA_KEY, sealer.seal(CA_KEY, Zeroizing::new(key).as_bytes())?, clock::now());
+        // Of servers that start together, the first one's CA counts.
+        store.swap_setting(CA_CERTIFICATE, None, authority.certificate_pem().to_owned(), Some(key)).await?;
     }
-    let (authority, key) = Authority::generate(now)?;
-    let key = Zeroizing::new(key);
-    // The key first: a certificate without its key would be a dead end, a key without certificate is overwritten.
-    store.put_secret(CA_KEY, sealer.seal(CA_KEY, key.as_bytes())?, clock::now()).await?;
-    store.put_setting(CA_CERTIFICATE, authority.certificate_pem()).await?;
-    Ok(authority)
+    let certificate = store.setting(CA_CERTIFICATE).await?.ok_or(CaError::Damaged)?;
+    let key = sealer.open(CA_KEY, &store.secret(CA_KEY).await?.ok_or(CaError::Damaged)?)?;
+    Ok(Authority::load(&certificate, std::str::from_utf8(&key).map_err(|_| CaError::Damaged)?)?)
 }
 
 /// Makes the first user, if there is none.
@@ -200,8 +250,12 @@ async fn make_admin(store: &Store) -> Result<Option<String>, SetupError> {
     let (password, password_hash) = new_password().await?;
     let user = NewUser { name: ADMIN.to_owned(), role: Role::Admin, password_hash, created_at: clock::now() };
     let entry = AuditEntry::of_system(user.created_at, "user.create", format!("user/{ADMIN}"));
-    store.create_user(user, entry).await?;
-    Ok(Some(password))
+    match store.create_user(user, entry).await {
+        Ok(_) => Ok(Some(password)),
+        // Another server was first.
+        Err(StoreError::Exists(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Whether the data comes from a back-up: agents may know a later past than this server does.
@@ -221,15 +275,17 @@ async fn restored(store: &Store) -> Result<Option<String>, SetupError> {
 async fn first_start(store: &Store) -> Result<FirstStart, SetupError> {
     let admin_password = make_admin(store).await?;
     let is_login_lost = admin_password.is_none() && store.setting(FIRST_LOGIN).await?.is_none();
-    Ok(FirstStart { admin_password, enrolment_token: make_token(store).await?, is_login_lost })
+    // In a cluster, the server that made the user also makes the token.
+    let enrolment_token =
+        if admin_password.is_some() || !store.is_shared() { make_token(store).await? } else { None };
+    Ok(FirstStart { admin_password, enrolment_token, is_login_lost })
 }
 
 /// A password and its hash.
 pub(crate) async fn new_password() -> Result<(String, String), SetupError> {
     let password = random::password().map_err(SetupError::Random)?;
     let text = Zeroizing::new(password.clone());
-    let hash = tokio::task::spawn_blocking(move || hash_password(&text)).await;
-    let hash = hash.map_err(|error| SetupError::Random(io::Error::other(error)))??;
+    let hash = blocking(move || hash_password(&text)).await??;
     Ok((password, hash))
 }
 
@@ -249,12 +305,4 @@ async fn make_token(store: &Store) -> Result<Option<String>, SetupError> {
     let entry = AuditEntry::of_system(credential.created_at, "token.create", "token").with(None, Some(told));
     store.create_credential(credential, entry).await?;
     Ok(Some(token.as_str().to_owned()))
-}
-
-/// A file that is either the old one or the new one, never half of it.
-fn write_atomically(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    fs::write(&temporary, content)?;
-    fs::set_permissions(&temporary, fs::Permissions::from_mode(mode))?;
-    fs::rename(&temporary, path)
 }

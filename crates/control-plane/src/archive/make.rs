@@ -7,13 +7,16 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use server_base::blobs::files::DIRECTORY;
+use futures_util::TryStreamExt;
+use server_base::blobs::backend::Backend;
+use server_base::blobs::files::key;
 use server_base::clock;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
+use tokio::runtime::Runtime;
 
-use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, Manifest, at};
-use crate::config::{CA_FILE, DATABASE};
+use super::{ArchiveError, Entry, FORMAT, MANIFEST, Manifest, at};
+use crate::config::{CA_FILE, DATABASE, Storage};
 use crate::setup::KEY_ID;
 
 /// What was made.
@@ -27,11 +30,11 @@ pub struct Made {
     pub key_id: Option<String>,
 }
 
-/// Writes a back-up of a data directory to a new file with mode 0600, which appears when it is whole. Blocks.
-pub fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<Made, ArchiveError> {
-    let database = data_dir.join(DATABASE);
-    if !database.exists() {
-        return Err(ArchiveError::NoDatabase(database));
+/// Writes a back-up of an installation to a new file with mode 0600, which appears when it is whole. Blocks.
+pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<Made, ArchiveError> {
+    storage.check_marker()?;
+    if storage.database_url.is_none() && !storage.database().exists() {
+        return Err(ArchiveError::NoDatabase(storage.database()));
     }
     if to.exists() {
         return Err(ArchiveError::Exists(to.to_owned()));
@@ -39,7 +42,7 @@ pub fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<Made, ArchiveEr
     let (copy_path, part) = (beside(to, ".copy"), beside(to, ".part"));
     let attempt = || {
         let _ = fs::remove_file(&copy_path);
-        make(data_dir, &copy_path, &part, build)
+        make(storage, &copy_path, &part, build)
     };
     // Garbage collection may delete a blob after the database was copied. A newer copy does not refer to it.
     let made = attempt().or_else(|error| match &error {
@@ -62,25 +65,25 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn make(data_dir: &Path, copy_path: &Path, part: &Path, build: &str) -> Result<Made, ArchiveError> {
-    let copy = DatabaseCopy::make(&data_dir.join(DATABASE), copy_path)?;
-    let sources = FILES.map(|name| match name {
-        DATABASE => (name, copy_path.to_owned()),
-        name => (name, data_dir.join(name)),
-    });
-    let blobs: Vec<_> = copy.file_blobs()?.iter().map(|sha256| format!("{DIRECTORY}/{sha256}")).collect();
-    let mut sources: Vec<_> =
-        sources.into_iter().filter(|(name, path)| *name != CA_FILE || path.exists()).collect();
-    sources.extend(blobs.iter().map(|name| (name.as_str(), data_dir.join(name))));
+fn make(storage: &Storage, copy_path: &Path, part: &Path, build: &str) -> Result<Made, ArchiveError> {
+    let (runtime, blobs) = (crate::admin::runtime().map_err(at("write", part))?, storage.blobs()?);
+    let mut local = vec![(DATABASE, copy_path.to_owned())];
+    let copy = if storage.database_url.is_some() {
+        let store = storage.administer(build)?;
+        runtime.block_on(store.backup(copy_path))?;
+        DatabaseCopy::open(copy_path)?
+    } else {
+        local.extend(Some((CA_FILE, storage.data_dir.join(CA_FILE))).filter(|(_, path)| path.exists()));
+        DatabaseCopy::make(&storage.database(), copy_path)?
+    };
     let mut files = Vec::new();
-    for (name, path) in &sources {
-        let entry = describe(name, path).map_err(at("read", path))?;
-        if !FILES.contains(name) && !entry.is_blob() {
-            return Err(at("back up", path)(io::Error::other(
-                "the file is corrupt; upload its package or push its image again",
-            )));
-        }
-        files.push(entry);
+    for (name, path) in &local {
+        files.push(describe(name, path).map_err(at("read", path))?);
+    }
+    for sha256 in copy.file_blobs()? {
+        let name = key(&sha256);
+        let size = runtime.block_on(blobs.size(&name)).map_err(|error| unreadable(&blobs, &name, error))?;
+        files.push(Entry { name, size, sha256 });
     }
     let manifest = Manifest {
         format: FORMAT,
@@ -90,7 +93,11 @@ fn make(data_dir: &Path, copy_path: &Path, part: &Path, build: &str) -> Result<M
         key_id: copy.setting(KEY_ID)?,
         files,
     };
-    let bytes = pack(part, &manifest, &sources).map_err(at("write", part))?;
+    let mut archive = begin(part, &manifest, &local).map_err(at("write", part))?;
+    for entry in &manifest.files[local.len()..] {
+        append_blob(&runtime, &blobs, entry, &mut archive, manifest.made_at, part)?;
+    }
+    let bytes = finish(archive).map_err(at("write", part))?;
     Ok(Made { counts: copy.counts()?, bytes, key_id: manifest.key_id })
 }
 
@@ -109,8 +116,51 @@ fn describe(name: &str, path: &Path) -> io::Result<Entry> {
     Ok(Entry { name: name.to_owned(), size, sha256: hex::encode(digest.finalize()) })
 }
 
-/// Writes the archive; its size.
-fn pack(part: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Result<u64> {
+type Archive = tar::Builder<GzEncoder<BufWriter<File>>>;
+
+fn unreadable(blobs: &Backend, name: &str, mut error: io::Error) -> ArchiveError {
+    if error.kind() == io::ErrorKind::NotFound {
+        error = io::Error::new(
+            error.kind(),
+            "the file is missing; pass the server's --blob-store, if it has one",
+        );
+    }
+    at("back up", Path::new(&format!("{}/{name}", blobs.location())))(error)
+}
+
+/// Streams a blob into the archive and checks it on the way, so that S3 is read once and needs no local copy.
+fn append_blob(
+    runtime: &Runtime,
+    blobs: &Backend,
+    entry: &Entry,
+    archive: &mut Archive,
+    made_at: i64,
+    part: &Path,
+) -> Result<(), ArchiveError> {
+    let failed = |error| unreadable(blobs, &entry.name, error);
+    let mut header = header(entry.size, made_at);
+    header.set_path(&entry.name).map_err(at("write", part))?;
+    header.set_cksum();
+    let out = archive.get_mut();
+    out.write_all(header.as_bytes()).map_err(at("write", part))?;
+    let mut chunks = runtime.block_on(blobs.read(&entry.name)).map_err(failed)?;
+    let (mut digest, mut size) = (Sha256::new(), 0);
+    while let Some(chunk) = runtime.block_on(chunks.try_next()).map_err(failed)? {
+        digest.update(&chunk);
+        size += chunk.len() as u64;
+        out.write_all(&chunk).map_err(at("write", part))?;
+    }
+    if size != entry.size || hex::encode(digest.finalize()) != entry.sha256 {
+        return Err(failed(io::Error::other(
+            "the file is corrupt; upload its package or push its image again",
+        )));
+    }
+    // A tar entry is padded to whole blocks.
+    out.write_all(&[0; 512][..(size.next_multiple_of(512) - size) as usize]).map_err(at("write", part))
+}
+
+/// Starts the archive with the manifest and the local files.
+fn begin(part: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Result<Archive> {
     let _ = fs::remove_file(part);
     let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(part)?;
     let mut archive = tar::Builder::new(GzEncoder::new(BufWriter::new(file), Compression::fast()));
@@ -120,6 +170,11 @@ fn pack(part: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Re
         let content = File::open(path)?.take(entry.size);
         archive.append_data(&mut header(entry.size, manifest.made_at), name, content)?;
     }
+    Ok(archive)
+}
+
+/// Ends the archive and returns its size.
+fn finish(archive: Archive) -> io::Result<u64> {
     let mut out = archive.into_inner()?.finish()?;
     out.flush()?;
     let file = out.into_inner().map_err(io::IntoInnerError::into_error)?;

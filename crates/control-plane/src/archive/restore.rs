@@ -10,13 +10,15 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use model::UnixMillis;
 use model::name::label;
+use server_base::blobs::files::DIRECTORY;
 use server_base::clock;
 use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
 use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST, Manifest, at};
-use crate::config::DATABASE;
+use crate::admin::migrate::{copy_files, has_own_blob_store, migrate_database, require_empty};
+use crate::config::{DATABASE, Storage};
 
 /// The longest padding after the last file: two blocks, rounded up by those who pack in records.
 const MAX_PADDING: u64 = 64 * 1024;
@@ -34,12 +36,40 @@ pub struct Restored {
     pub key_id: Option<String>,
 }
 
-/// Restores a back-up into a directory that does not exist or is empty. A key file that is named must be the one that
-/// the back-up needs. Blocks.
-pub fn restore(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
+/// Restores a back-up into a directory that does not exist or is empty, and from there into an empty PostgreSQL database
+/// and a blob store, if `to` has them. A key file that is named must be the one that the back-up needs. Blocks.
+pub fn restore(archive: &Path, to: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
+    let data_dir = &to.data_dir;
     if fs::read_dir(data_dir).is_ok_and(|mut all| all.next().is_some()) {
         return Err(ArchiveError::NotEmpty(data_dir.to_owned()));
     }
+    to.database_url.iter().try_for_each(require_empty)?;
+    let restored = extract(archive, data_dir, key_file)?;
+    if let Err(error) = move_out(to) {
+        let _ = fs::remove_dir_all(data_dir);
+        return Err(error);
+    }
+    Ok(restored)
+}
+
+/// Moves what belongs in PostgreSQL or the blob store out of the data directory.
+fn move_out(to: &Storage) -> Result<(), ArchiveError> {
+    if to.database_url.is_some() {
+        migrate_database(to, env!("CARGO_PKG_VERSION"), |_| {})?;
+        for suffix in ["", "-wal", "-shm", ".lock"] {
+            let _ = fs::remove_file(to.data_dir.join(format!("{DATABASE}{suffix}")));
+        }
+    } else {
+        let runtime = crate::admin::runtime().map_err(at("write", &to.data_dir))?;
+        copy_files(&runtime, to, &to.blobs()?, &mut |_| {})?;
+    }
+    if has_own_blob_store(to) {
+        let _ = fs::remove_dir_all(to.data_dir.join(DIRECTORY));
+    }
+    Ok(())
+}
+
+fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
     let mut name = data_dir.as_os_str().to_owned();
     name.push(".restoring");
     let staging = PathBuf::from(name);

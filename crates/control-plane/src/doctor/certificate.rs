@@ -16,7 +16,7 @@ const SOON_DAYS: i64 = 14;
 pub(super) fn look(subject: &Subject) -> Vec<Finding> {
     let (check, path) = match &subject.tls_cert {
         Some(path) => ("certificate", path.clone()),
-        None => ("authority", subject.data_dir.join(CA_FILE)),
+        None => ("authority", subject.storage.data_dir.join(CA_FILE)),
     };
     let der = match CertificateDer::from_pem_file(&path).map_err(|error| error.to_string()) {
         Ok(der) => der,

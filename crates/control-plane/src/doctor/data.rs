@@ -4,10 +4,11 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use server_base::blobs::claim::MARKER;
 use server_base::secrets::MasterKey;
 use store::{DatabaseCopy, StoreError};
 
-use super::{Finding, Subject};
+use super::{Finding, Subject, shared};
 use crate::config::DATABASE;
 use crate::setup::KEY_ID;
 
@@ -24,8 +25,22 @@ pub(super) struct Data {
 }
 
 pub(super) fn look(subject: &Subject) -> Data {
-    let directory = &subject.data_dir;
+    let directory = &subject.storage.data_dir;
     let mut findings = vec![room(directory)];
+    if let Some(url) = &subject.storage.database_url {
+        let absent = format!("data directory {} does not exist", directory.display());
+        findings.push(if directory.is_dir() { permissions(directory) } else { missing(subject, &absent) });
+        let server_runs = shared::look(subject, url, &mut findings);
+        return Data { findings, server_runs };
+    }
+    if let Err(error) = subject.storage.check_marker() {
+        findings.push(Finding::failed(
+            "database",
+            error.to_string(),
+            "pass the same --database-url as the server",
+        ));
+        return Data { findings, server_runs: true };
+    }
     if !directory.is_dir() {
         let text = format!("data directory {} does not exist", directory.display());
         findings.push(missing(subject, &text));
@@ -41,15 +56,32 @@ pub(super) fn look(subject: &Subject) -> Data {
     }
     let server_runs = is_locked(&path);
     findings.push(database(&path, server_runs));
-    findings.push(key(subject, &path));
+    match contents(&path) {
+        Ok(contents) => {
+            findings.push(key(subject, contents.key_id.as_deref()));
+            if subject.storage.blob_store.is_some() || contents.marker.is_some() {
+                findings.push(shared::blobs(&subject.storage, contents));
+            }
+        }
+        Err(_) => findings.push(Finding::skipped("key file", "cannot read the key ID from the database")),
+    }
     Data { findings, server_runs }
+}
+
+fn contents(database: &Path) -> Result<shared::Contents, StoreError> {
+    let copy = DatabaseCopy::open(database)?;
+    Ok(shared::Contents {
+        key_id: copy.setting(KEY_ID)?,
+        marker: copy.setting(MARKER)?,
+        blobs: copy.file_blobs()?,
+    })
 }
 
 /// A directory that was named and is not there is a mistake. Without a name this may be no machine of a server.
 fn missing(subject: &Subject, text: &str) -> Finding {
     let check = "data directory";
-    if subject.data_dir.exists() {
-        let text = format!("{} is not a directory", subject.data_dir.display());
+    if subject.storage.data_dir.exists() {
+        let text = format!("{} is not a directory", subject.storage.data_dir.display());
         return Finding::failed(check, text, "pass the server's data directory with --data-dir");
     }
     match subject.is_data_dir_named {
@@ -154,14 +186,12 @@ fn examine(path: &Path, server_runs: bool) -> Result<(Option<String>, u32), Stor
     Ok((copy.check()?, copy.schema()))
 }
 
-fn key(subject: &Subject, database: &Path) -> Finding {
+pub(super) fn key(subject: &Subject, wanted: Option<&str>) -> Finding {
     let check = "key file";
-    let path = subject.key_file.clone().unwrap_or_else(|| subject.data_dir.join("master.key"));
-    let wanted = DatabaseCopy::open(database).and_then(|copy| copy.setting(KEY_ID));
+    let path = subject.key_file.clone().unwrap_or_else(|| subject.storage.data_dir.join("master.key"));
     match wanted {
-        Err(_) => Finding::skipped(check, "cannot read the key ID from the database"),
-        Ok(None) => Finding::skipped(check, "the database has no secrets yet"),
-        Ok(Some(wanted)) => match MasterKey::load(&path, &wanted) {
+        None => Finding::skipped(check, "the database has no secrets yet"),
+        Some(wanted) => match MasterKey::load(&path, wanted) {
             Ok(key) => {
                 Finding::ok(check, format!("{} contains the required key ({})", path.display(), key.id()))
             }

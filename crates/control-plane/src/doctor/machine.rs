@@ -28,7 +28,8 @@ fn port(subject: &Subject, check: &'static str, flag: &str, text: &str, server_r
     match TcpListener::bind(address) {
         Ok(_) => Finding::ok(check, format!("{address} is free")),
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && server_runs => {
-            Finding::ok(check, format!("{address} is in use, and a server is running on the data directory"))
+            let place = if subject.storage.database_url.is_some() { "database" } else { "data directory" };
+            Finding::ok(check, format!("{address} is in use, and a server is running on the {place}"))
         }
         // By whom can be told only where the server keeps its data.
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && !subject.is_data_dir_named => {

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use control_plane::archive::{ArchiveError, backup, restore};
+use control_plane::archive::{self, ArchiveError, Made, Restored};
+use control_plane::config::Storage;
 use control_plane::{App, RawConfig};
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -15,6 +16,14 @@ use testkit::raw::Connection;
 use testkit::until_async;
 
 use crate::world::{World, agent_when, checked, full, settings};
+
+pub(crate) fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<Made, ArchiveError> {
+    tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, build))
+}
+
+pub(crate) fn restore(file: &Path, data_dir: &Path, key: Option<&Path>) -> Result<Restored, ArchiveError> {
+    tokio::task::block_in_place(|| archive::restore(file, &Storage::local(data_dir), key))
+}
 
 /// A server's directory with one agent in it.
 async fn some_data(dir: &Path) {

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use control_plane::RawConfig;
-use control_plane::archive::{backup, restore};
 use opamp_proto::hash::sha256;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, PackageStatusEnum as Status, PackagesAvailable};
 use serde_json::{Value, json};
 use testkit::raw::{Connection, Response};
 use testkit::{Operator, found, until};
 
+use crate::archive::{backup, restore};
 use crate::fleet;
 use crate::offers::{Poller, assign, set_revision, until_state};
 use crate::world::{World, bearer, settings};

@@ -94,7 +94,10 @@ async fn a_reset_login_ends_the_sessions_of_a_running_server_and_the_old_passwor
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
     admin.overview().await.unwrap();
-    let password = control_plane::admin::reset_login(dir.path(), None, "0").await.unwrap();
+    let password =
+        control_plane::admin::reset_login(&control_plane::config::Storage::local(dir.path()), None, "0")
+            .await
+            .unwrap();
     assert_eq!(admin.overview().await.unwrap_err().status(), Some(401));
     world.log_in(&password).await.overview().await.unwrap();
     let old = api::session::Login {
@@ -103,7 +106,13 @@ async fn a_reset_login_ends_the_sessions_of_a_running_server_and_the_old_passwor
         want_token: false,
     };
     assert_eq!(world.stranger().login(&old).await.unwrap_err().status(), Some(401));
-    let nobody = control_plane::admin::reset_login(dir.path(), Some("nobody"), "0").await.unwrap_err();
+    let nobody = control_plane::admin::reset_login(
+        &control_plane::config::Storage::local(dir.path()),
+        Some("nobody"),
+        "0",
+    )
+    .await
+    .unwrap_err();
     assert_eq!(nobody.to_string(), "user nobody not found");
     world.stop().await;
 }

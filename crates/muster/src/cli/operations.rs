@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use control_plane::config::{DatabaseUrl, Storage};
 
 use super::{Connection, Output};
+use crate::failure::Failure;
 
 /// `muster backup`.
 #[derive(Debug, Clone, Args)]
@@ -12,6 +14,8 @@ pub(crate) struct BackupArgs {
     /// Server data directory; the server may be running
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) storage: StorageArgs,
     /// Output file; must not exist
     #[arg(long, value_name = "FILE")]
     pub(crate) to: PathBuf,
@@ -26,6 +30,8 @@ pub(crate) struct RestoreArgs {
     /// Target directory; must be empty or not exist
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) storage: StorageArgs,
     /// Verify that the backup's secrets are encrypted with this key
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
@@ -37,6 +43,8 @@ pub(crate) struct DoctorArgs {
     /// Server data directory; must exist if specified [default: ./muster-data]
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) storage: StorageArgs,
     /// Encryption key file, as passed to the server
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
@@ -56,4 +64,52 @@ pub(crate) struct DoctorArgs {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) connection: Connection,
+}
+
+/// `muster admin migrate-database`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct MigrateDatabase {
+    /// Data directory with the SQLite database; its server must be stopped
+    #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
+    pub(crate) data_dir: PathBuf,
+    /// URL of an empty PostgreSQL database
+    #[arg(long, env = "MUSTER_DATABASE_URL", value_name = "URL", hide_env_values = true)]
+    pub(crate) to: DatabaseUrl,
+    #[command(flatten)]
+    pub(crate) blobs: BlobStoreArg,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+/// `--database-url`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct DatabaseArg {
+    /// PostgreSQL URL, such as postgres://muster@db.example.org/muster [default: SQLite in the data directory]
+    #[arg(long, env = "MUSTER_DATABASE_URL", value_name = "URL", hide_env_values = true)]
+    pub(crate) database_url: Option<DatabaseUrl>,
+}
+
+/// `--blob-store`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BlobStoreArg {
+    /// Shared directory or s3://BUCKET/PREFIX for packages, images and volume backups [default: the data directory]
+    #[arg(long, env = "MUSTER_BLOB_STORE", value_name = "LOCATION")]
+    pub(crate) blob_store: Option<String>,
+}
+
+/// Where an installation is stored, if not in its data directory.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct StorageArgs {
+    #[command(flatten)]
+    pub(crate) database: DatabaseArg,
+    #[command(flatten)]
+    pub(crate) blobs: BlobStoreArg,
+}
+
+impl StorageArgs {
+    /// The checked flags.
+    pub(crate) fn check(&self, data_dir: impl Into<PathBuf>) -> Result<Storage, Failure> {
+        Storage::new(data_dir, self.database.database_url.clone(), self.blobs.blob_store.as_deref())
+            .map_err(Failure::usage)
+    }
 }

@@ -33,7 +33,8 @@ fn contents(counts: &Counts) -> String {
 
 /// `muster backup`.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
-    let made = archive::backup(&args.data_dir, &args.to, env!("CARGO_PKG_VERSION")).map_err(failed)?;
+    let made = archive::backup(&args.storage.check(&args.data_dir)?, &args.to, env!("CARGO_PKG_VERSION"))
+        .map_err(failed)?;
     let mut lines = vec![format!("{}: {}, {} bytes", args.to.display(), contents(&made.counts), made.bytes)];
     lines.push(
         "The backup is not encrypted: anyone who has it can read configurations and Compose files, \
@@ -55,7 +56,8 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
 
 /// `muster restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let restored = archive::restore(&args.file, &args.data_dir, args.key_file.as_deref()).map_err(failed)?;
+    let storage = args.storage.check(&args.data_dir)?;
+    let restored = archive::restore(&args.file, &storage, args.key_file.as_deref()).map_err(failed)?;
     let directory = args.data_dir.display();
     let mut lines = vec![format!(
         "{directory}: {}, as of {} (muster {})",
@@ -63,11 +65,16 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         restored.made_at,
         output::safe(&restored.build)
     )];
+    let is_postgres = args.storage.database.database_url.as_ref().is_some_and(|url| !url.expose().is_empty());
+    let mut start = format!("muster server --data-dir {directory}");
+    start.extend(is_postgres.then_some(" --database-url URL"));
+    start.extend(args.storage.blobs.blob_store.iter().map(|location| format!(" --blob-store {location}")));
     match (restored.key_id, &args.key_file) {
-        (Some(_), Some(file)) => {
+        (Some(_), Some(file)) => lines.push(format!("Start it with: {start} --key-file {}", file.display())),
+        (Some(key), None) if is_postgres => {
             lines.push(format!(
-                "Start it with: muster server --data-dir {directory} --key-file {}",
-                file.display()
+                "Start it with the file of key {}: {start} --key-file FILE",
+                output::safe(&key)
             ));
         }
         (Some(key), None) => {
@@ -75,9 +82,9 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
             lines.push(format!(
                 "Put the key file (key {key}) at {directory}/master.key, or pass it with --key-file."
             ));
-            lines.push(format!("Then start it with: muster server --data-dir {directory}"));
+            lines.push(format!("Then start it with: {start}"));
         }
-        (None, _) => lines.push(format!("Start it with: muster server --data-dir {directory}")),
+        (None, _) => lines.push(format!("Start it with: {start}")),
     }
     if nix::unistd::geteuid().is_root() {
         lines.push(format!(

@@ -30,7 +30,7 @@ struct Report<'a> {
 /// `muster doctor`. Exit code 1 when a check failed.
 pub(crate) fn doctor(args: &DoctorArgs, global: &Global) -> Result<(), Failure> {
     let mut findings = examine(&Subject {
-        data_dir: args.data_dir.clone().unwrap_or_else(|| DATA_DIR.into()),
+        storage: args.storage.check(args.data_dir.clone().unwrap_or_else(|| DATA_DIR.into()))?,
         is_data_dir_named: args.data_dir.is_some(),
         key_file: args.key_file.clone(),
         opamp_listen: args.opamp_listen.clone(),

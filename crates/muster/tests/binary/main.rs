@@ -18,6 +18,7 @@ mod flags;
 mod hosting;
 mod operations;
 mod operator;
+mod postgres;
 mod process;
 mod rollout;
 mod secrets;

@@ -32,6 +32,16 @@ pub enum KeyError {
         /// The key that is wanted.
         key_id: String,
     },
+    /// A key file that must exist does not.
+    #[error(
+        "the key file {0} does not exist; copy it from another server, or for a new installation create it \
+         with `muster admin generate-key {0}`",
+        path.display()
+    )]
+    NotFound {
+        /// Where it was looked for.
+        path: PathBuf,
+    },
     /// The file holds another key than the database was sealed with.
     #[error("the key file {} contains key {found}, but the database's secrets are encrypted with key \
          {wanted}", path.display())]
@@ -111,14 +121,24 @@ impl MasterKey {
 
     /// Reads the key that is wanted.
     pub fn load(path: &Path, wanted: &str) -> Result<Self, KeyError> {
-        match Self::read(path)? {
-            Some(key) if key.id == wanted => Ok(key),
-            Some(key) => Err(KeyError::Other {
+        let missing = || KeyError::Missing { path: path.to_owned(), key_id: wanted.to_owned() };
+        Self::read(path)?.ok_or_else(missing)?.require(path, wanted)
+    }
+
+    /// Reads whichever key is in a file.
+    pub fn load_existing(path: &Path) -> Result<Self, KeyError> {
+        Self::read(path)?.ok_or_else(|| KeyError::NotFound { path: path.to_owned() })
+    }
+
+    /// This key, read from `path`, if it is the one that is wanted.
+    pub fn require(self, path: &Path, wanted: &str) -> Result<Self, KeyError> {
+        match self.id == wanted {
+            true => Ok(self),
+            false => Err(KeyError::Other {
                 path: path.to_owned(),
-                found: key.id.clone(),
+                found: self.id.clone(),
                 wanted: wanted.to_owned(),
             }),
-            None => Err(KeyError::Missing { path: path.to_owned(), key_id: wanted.to_owned() }),
         }
     }
 
@@ -163,7 +183,7 @@ impl MasterKey {
         file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
         // Unlike a rename, a link never takes the place of a key that another process made meanwhile.
         fs::hard_link(&temporary, path).and_then(|()| fs::remove_file(&temporary)).map_err(failed)?;
-        if let Some(directory) = path.parent() {
+        if let Some(directory) = std::path::absolute(path).map_err(failed)?.parent() {
             // A key that is lost in a power cut would take every secret with it.
             fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
         }
