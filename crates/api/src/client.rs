@@ -115,6 +115,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Whether the server is unreachable or unavailable, as during a restart or a change of leader.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unreachable { .. }) || self.status() == Some(503)
+    }
+
     /// The HTTP status, if the server answered.
     pub fn status(&self) -> Option<u16> {
         match self {
@@ -251,6 +256,11 @@ impl Client {
             url: self.base.clone(),
             reason: "missing or invalid Date header".to_owned(),
         })
+    }
+
+    /// `GET /cluster`.
+    pub async fn cluster(&self) -> Result<crate::cluster::Cluster, ClientError> {
+        self.get("/cluster").await
     }
 
     /// `GET /overview`.

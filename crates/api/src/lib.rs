@@ -9,6 +9,7 @@ pub mod audit;
 pub mod availability;
 pub mod builds;
 pub mod client;
+pub mod cluster;
 pub mod commands;
 pub mod components;
 pub mod config_secrets;

@@ -2,23 +2,28 @@
 //! of their own, each with its socket and its single-threaded runtime; console, API and background tasks run on the
 //! runtime of the caller.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use fleet::OPAMP_PATH;
 use server_base::auth::{LoginThrottle, Passwords};
 use server_base::ca::CertificateSource;
+use server_base::cluster::Cluster;
 use server_base::events::Hub;
 use server_base::http::context::{About, Inner};
 use server_base::http::serve::serve;
 use server_base::secrets::Sealer;
-use store::Store;
+use store::{Store, StoreError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
+use crate::cluster::{Dispatcher, advertised};
 use crate::config::{Config, TlsChoice};
 use crate::http::{Context, router};
 use crate::listen::Listeners;
@@ -28,6 +33,8 @@ pub use crate::setup::{FirstStart, SetupError as BuildError};
 
 /// How long hosts may take to disconnect at shutdown.
 const CLOSE_HOSTS: Duration = Duration::from_secs(2);
+/// How long leaving the cluster may take.
+const LEAVE: Duration = Duration::from_secs(2);
 
 /// A server that is ready to serve.
 #[derive(Debug)]
@@ -38,7 +45,10 @@ pub struct App {
     certificates: Option<Arc<CertificateSource>>,
     hub: Arc<Hub>,
     fleet: fleet::Runtime,
-    hosting: hosting::Runtime,
+    cluster: Arc<Cluster>,
+    blobs: server_base::blobs::files::FileBlobs,
+    /// Loaded already on SQLite. In a cluster, a server loads it when it becomes the leader.
+    hosting: Option<hosting::Runtime>,
     first_start: FirstStart,
     restored_at: Option<String>,
 }
@@ -52,6 +62,9 @@ pub enum ServeError {
     /// TLS does not accept our settings.
     #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
+    /// The other servers have given up on this one. It can be built and served again.
+    #[error("this server was evicted from the cluster because its lease expired")]
+    Evicted,
 }
 
 /// Where a server can be reached.
@@ -66,12 +79,14 @@ pub struct Addresses {
 impl App {
     /// Opens the data directory, or makes what is missing in it.
     pub async fn build(config: Config) -> Result<Self, BuildError> {
-        let Ready { store, sealer, certificates, first_start, restored_at } = setup::prepare(&config).await?;
+        let Ready { store, blobs, sealer, certificates, first_start, restored_at } =
+            setup::prepare(&config).await?;
+        let cluster = Cluster::join(store.clone(), &sealer)?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
-        let blobs = server_base::blobs::files::FileBlobs::open(&config.data_dir);
         let settings = fleet::Settings {
             terminates_tls: certificates.is_some(),
             max_agents: config.max_agents,
+            max_admissions: config.max_admissions,
             max_message: config.max_message,
             trusted_proxies: config.trusted_proxies.clone(),
             write_behind: config.write_behind,
@@ -83,18 +98,46 @@ impl App {
                 .filter(|_| config.tls == TlsChoice::Own),
             public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
-        let fleet = fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), settings).await?;
-        let hosting = hosting::Runtime::load(
+        let fleet =
+            fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), cluster.clone(), settings)
+                .await?;
+        let certificates = certificates.map(Arc::new);
+        let mut app = Self {
+            config,
+            store,
+            sealer,
+            certificates,
+            hub,
+            fleet,
+            cluster,
+            blobs,
+            hosting: None,
+            first_start,
+            restored_at,
+        };
+        if !app.cluster.is_shared() {
+            app.hosting = Some(app.load_hosting().await?);
+        }
+        Ok(app)
+    }
+
+    async fn load_hosting(&self) -> Result<hosting::Runtime, StoreError> {
+        let Self { config, store, sealer, hub, blobs, .. } = self;
+        let settings = (config.ranges, config.timers);
+        hosting::Runtime::load(
             store.clone(),
             sealer.clone(),
             hub.clone(),
             &config.data_dir,
-            blobs,
-            (config.ranges, config.timers),
+            blobs.clone(),
+            settings,
         )
-        .await?;
-        let certificates = certificates.map(Arc::new);
-        Ok(Self { config, store, sealer, certificates, hub, fleet, hosting, first_start, restored_at })
+        .await
+    }
+
+    /// The settings that it was built from.
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// What is to be shown once.
@@ -134,7 +177,7 @@ impl App {
     /// requests end, what is not written yet is written. `listening` is called once both listeners accept.
     ///
     /// # Errors
-    /// When it cannot begin. Later failures are logged and survived.
+    /// When it cannot begin, or is evicted. Other later failures are logged and survived.
     pub async fn serve(
         self,
         listeners: Listeners,
@@ -144,29 +187,103 @@ impl App {
         let (stop, stopping) = watch::channel(false);
         let base = self.context(self.about(&listeners)?, stopping.clone());
         let agents = self.fleet.start(&base, listeners.opamp)?;
-        self.hosting.start(&base);
         server_base::start(&base);
-        let router = router(Context {
+        let mut context = Context {
             base,
-            fleet: self.fleet,
-            hosting: self.hosting.clone(),
+            fleet: self.fleet.clone(),
+            cluster: self.cluster.clone(),
+            hosting: None,
             readiness: Arc::default(),
             public_metrics: self.config.public_metrics,
-        });
+        };
+        let (promote, leader) = watch::channel(None);
+        let (public, peers) = match listeners.cluster {
+            Some(listener) => {
+                self.join(&context, listener, leader).await.map(|(public, peers)| (public, Some(peers)))?
+            }
+            None => {
+                context.hosting.clone_from(&self.hosting);
+                (lead(&context), None)
+            }
+        };
         let tls = self.certificates.as_ref().map(|source| source.server_config(&[b"h2", b"http/1.1"]));
         let console = TcpListener::from_std(listeners.console)?;
-        let console = tokio::spawn(serve(console, tls.transpose()?, router, stopping));
+        let console = tokio::spawn(serve(console, tls.transpose()?, public, stopping));
         listening();
 
-        shutdown.await;
-        tracing::info!("stopping");
+        let readiness = context.readiness.clone();
+        let drained = async {
+            shutdown.await;
+            tracing::info!("stopping");
+            readiness.drain();
+            agents.drain(self.config.drain_timeout).await;
+        };
+        let evicted = tokio::select! {
+            () = drained => false,
+            () = self.cluster.until(|view| view.evicted) => true,
+            never = self.take_over(&mut context, &promote) => match never {},
+        };
         stop.send_replace(true);
         agents.close_connections().await;
         let _ = console.await;
-        let _ = tokio::time::timeout(CLOSE_HOSTS, self.hosting.disconnected()).await;
+        if let Some(hosting) = &context.hosting {
+            let _ = tokio::time::timeout(CLOSE_HOSTS, hosting.disconnected()).await;
+        }
         agents.finish().await;
+        if let Some(peers) = peers {
+            // If this fails, the lease expires instead.
+            let _ = tokio::time::timeout(LEAVE, self.store.leave()).await;
+            peers.abort();
+        }
         let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
-        Ok(())
+        if evicted { Err(ServeError::Evicted) } else { Ok(()) }
+    }
+
+    /// Serves the other servers and announces this one. Returns the router of the console port.
+    async fn join(
+        &self,
+        context: &Context,
+        listener: std::net::TcpListener,
+        leader: watch::Receiver<Option<Router>>,
+    ) -> io::Result<(Router, JoinHandle<()>)> {
+        let address = advertised(&self.config, listener.local_addr()?).await?;
+        let Context { base, cluster, fleet, .. } = context.clone();
+        let stopping = base.stopping.clone();
+        let dispatcher = Dispatcher { base, cluster, fleet, follower: router(context.clone()), leader };
+        let listener = TcpListener::from_std(listener)?;
+        let peers =
+            tokio::spawn(serve(listener, self.cluster.server_config(), dispatcher.internal(), stopping));
+        tracing::info!(epoch = self.cluster.epoch(), %address, "joining the cluster as server {} at {address}", self.cluster.epoch());
+        self.cluster.advertise(address).await;
+        Ok((dispatcher.public(), peers))
+    }
+
+    /// Takes over the leader's work when this server becomes the oldest member.
+    async fn take_over(&self, context: &mut Context, promote: &watch::Sender<Option<Router>>) -> Infallible {
+        let epoch = self.cluster.epoch();
+        while context.hosting.is_none() {
+            self.cluster.until(|view| view.members.first().is_some_and(|first| first.epoch == epoch)).await;
+            match async {
+                self.fleet.catch_up().await?;
+                self.load_hosting().await
+            }
+            .await
+            {
+                Ok(hosting) => {
+                    context.hosting = Some(hosting);
+                    promote.send_replace(Some(lead(context)));
+                    tracing::info!(epoch, "this server is the leader");
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        error = &error as &dyn std::error::Error,
+                        "cannot take over as the leader; retrying"
+                    );
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            }
+        }
+        std::future::pending().await
     }
 
     fn about(&self, listeners: &Listeners) -> io::Result<About> {
@@ -199,6 +316,14 @@ impl App {
             about,
         })
     }
+}
+
+/// Starts the leader's tasks and returns its routes.
+fn lead(context: &Context) -> Router {
+    context.fleet.lead(&context.base);
+    context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
+    server_base::lead(&context.base);
+    router(context.clone())
 }
 
 /// An address that a program on this machine can connect to.

@@ -15,7 +15,9 @@ pub(crate) use router::router;
 pub(crate) struct Context {
     pub(crate) base: server_base::Context,
     pub(crate) fleet: fleet::Runtime,
-    pub(crate) hosting: hosting::Runtime,
+    pub(crate) cluster: Arc<server_base::cluster::Cluster>,
+    /// `None` on a server that does not lead.
+    pub(crate) hosting: Option<hosting::Runtime>,
     pub(crate) readiness: Arc<health::Readiness>,
     pub(crate) public_metrics: bool,
 }

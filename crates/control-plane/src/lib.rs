@@ -4,9 +4,11 @@
 pub mod admin;
 pub mod app;
 pub mod archive;
+mod cluster;
 pub mod config;
 pub mod doctor;
 mod http;
+mod installation;
 pub mod listen;
 mod metrics;
 mod setup;
@@ -14,5 +16,6 @@ mod setup;
 pub use app::{Addresses, App, BuildError, FirstStart, ServeError};
 pub use config::{Config, ConfigError, RawConfig};
 pub use http::openapi_document;
+pub use installation::LocateError;
 pub use listen::{ListenError, Listeners};
 pub use server_base::ca::{CaError, throwaway_certificate};

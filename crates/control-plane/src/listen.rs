@@ -20,6 +20,8 @@ pub struct Listeners {
     pub opamp: Vec<TcpListener>,
     /// For console and API.
     pub console: TcpListener,
+    /// For other servers; `None` on SQLite.
+    pub cluster: Option<TcpListener>,
 }
 
 /// A socket that could not be opened.
@@ -59,7 +61,21 @@ impl Listeners {
         let flag = "--opamp-listen";
         let opamp = shared(config.opamp_listen, threads.max(1)).map_err(failed(flag, config.opamp_listen))?;
         let console = single(config.listen).map_err(failed("--listen", config.listen))?;
-        Ok(Self { opamp, console })
+        let cluster = config.database_url.as_ref().map(|_| single(config.cluster_listen)).transpose();
+        Ok(Self {
+            opamp,
+            console,
+            cluster: cluster.map_err(failed("--cluster-listen", config.cluster_listen))?,
+        })
+    }
+
+    /// Other handles on the same sockets, which keep the ports while a server restarts in its process.
+    pub fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self {
+            opamp: self.opamp.iter().map(TcpListener::try_clone).collect::<io::Result<_>>()?,
+            console: self.console.try_clone()?,
+            cluster: self.cluster.as_ref().map(TcpListener::try_clone).transpose()?,
+        })
     }
 
     /// Where agents connect, with the port that the kernel chose.

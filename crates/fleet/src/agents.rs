@@ -7,6 +7,7 @@ mod detail;
 pub(crate) mod expiry;
 mod messages;
 pub(crate) mod routes;
+pub(crate) mod sessions;
 pub(crate) mod silence;
 mod summary;
 mod timeline;
@@ -25,7 +26,8 @@ use store::{AgentQuery, AuditEntry, Forgotten, Store, StoreError};
 pub(crate) use messages::messages;
 
 use crate::configs::Configs;
-use crate::opamp::{Census, Endpoint, LiveAgent, scrub};
+use crate::opamp::{Census, Endpoint, scrub};
+use crate::peers::route;
 use server_base::events::Hub;
 
 /// How long the end of a session may take to be written: the database may take no writes.
@@ -56,11 +58,13 @@ impl Fleet {
     /// A page of agents.
     pub(crate) async fn list(&self, query: AgentQuery) -> Result<api::agents::AgentPage, StoreError> {
         let page = self.store.list_agents(query).await?;
-        let mut places = self.store.agent_places(page.items.iter().map(|row| row.uid).collect()).await?;
+        let uids: Vec<_> = page.items.iter().map(|row| row.uid).collect();
+        let mut places = self.store.agent_places(uids.clone()).await?;
+        let mut sessions = sessions::find(&self.server, uids).await;
         let plan = self.configs.plan();
         let summary = |mut row: model::AgentSummary| {
             summary::mask(&mut row, &plan);
-            let (live, stored) = (self.live(row.uid), places.remove(&row.uid));
+            let (live, stored) = (sessions.remove(&row.uid), places.remove(&row.uid));
             let config = config::of(&plan, row.uid, live.as_ref(), stored);
             AgentSummary { config, ..summary::summary(row, live.as_ref()) }
         };
@@ -94,7 +98,7 @@ impl Fleet {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let effective = row.parts.get(Part::EffectiveConfig).cloned();
         let stored = self.store.agent_place(uid).await?;
-        let (live, plan) = (self.live(uid), self.configs.plan());
+        let (live, plan) = (self.live(uid).await, self.configs.plan());
         let place = config::place(live.as_ref(), stored);
         let (offered, drift) = match place.revision {
             Some(id) => self.offered(id, effective).await?,
@@ -143,13 +147,16 @@ impl Fleet {
 
     /// Forgets a disconnected agent.
     pub(crate) async fn forget(&self, uid: InstanceUid, entry: AuditEntry) -> Result<Forgotten, StoreError> {
-        if self.live(uid).is_some() {
+        if self.live(uid).await.is_some() {
             return Ok(Forgotten::Connected);
         }
         let mut outcome = self.store.forget_agent(uid, entry.clone()).await?;
-        if outcome == Forgotten::Connected && self.live(uid).is_none() {
+        if outcome == Forgotten::Connected && self.live(uid).await.is_none() {
             // That it is gone is written behind: its row did not say so yet.
-            let written = self.server.handler().outgoing.flush();
+            let written = async {
+                self.server.handler().outgoing.flush().await;
+                self.server.handler().peers.ask::<()>(route::FLUSH, &()).await
+            };
             if tokio::time::timeout(WRITTEN_WITHIN, written).await.is_ok() {
                 outcome = self.store.forget_agent(uid, entry).await?;
             }
@@ -162,10 +169,7 @@ impl Fleet {
         Ok(outcome)
     }
 
-    /// The live agent, unless its credential was revoked: a polling agent's session then only waits to end.
-    fn live(&self, uid: InstanceUid) -> Option<Arc<LiveAgent>> {
-        let agent = self.server.agents().get(uid)?;
-        let counts = agent.data().session() != 0 && !agent.principal().credential.is_revoked();
-        counts.then_some(agent)
+    async fn live(&self, uid: InstanceUid) -> Option<sessions::Session> {
+        sessions::find(&self.server, vec![uid]).await.remove(&uid)
     }
 }

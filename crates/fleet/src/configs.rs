@@ -14,7 +14,9 @@ mod damped;
 mod decide;
 mod failures;
 mod live;
+mod mirror;
 mod missing_components;
+mod observed;
 mod offers;
 pub(crate) mod own_metrics;
 mod placed;
@@ -28,6 +30,7 @@ mod secrets;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use model::assignment::rollout::Status;
@@ -42,13 +45,16 @@ use tokio::sync::Notify;
 
 pub(crate) use change::{ChangeError, NewRollout};
 pub(crate) use failures::{FailureGroup, Failures};
+pub(crate) use mirror::SyncReply;
 pub(crate) use offers::Offers;
 pub(crate) use placed::Placed;
 pub(crate) use plan::{Plan, checked};
-pub(crate) use rollouts::Rollouts;
+pub(crate) use rollouts::{Prepare, Prepared, Rollouts};
+
+use crate::peers::{Notice, Peers};
 
 /// What is new about an agent, as it was when it said so: it may be gone when somebody looks.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 struct News {
     place: Place,
     standing: Option<Standing>,
@@ -61,6 +67,33 @@ struct News {
     reports_anew: bool,
     /// Whether it reported progress, which extends its time to answer.
     progressed: bool,
+}
+
+impl News {
+    fn of(tracked: &offers::Tracked, healthy: Option<bool>, progressed: bool) -> Self {
+        let offers::Tracked { place, standing, was_healthy, desired: _ } = tracked.clone();
+        Self { place, standing, healthy, was_healthy, fault: None, reports_anew: false, progressed }
+    }
+
+    fn with_fault(self) -> Self {
+        let fault = (self.place.state == ConfigState::Failed).then(|| Box::new(self.place.clone()));
+        Self { fault, ..self }
+    }
+}
+
+/// Adds news. A fault stays until somebody looks, whatever the agent says or does after it, and so does that it is to
+/// be compared.
+fn merge(all: &mut AllNews, key: (InstanceUid, Slot), mut news: News) {
+    match all.entry(key) {
+        Entry::Vacant(free) => drop(free.insert(news)),
+        Entry::Occupied(mut known) => {
+            let earlier = known.get_mut();
+            news.fault = news.fault.or_else(|| earlier.fault.take());
+            news.reports_anew |= earlier.reports_anew;
+            news.progressed |= earlier.progressed;
+            *earlier = news;
+        }
+    }
 }
 
 /// The news of agents that have some.
@@ -86,6 +119,12 @@ pub(crate) struct Configs {
     statuses: Mutex<HashMap<AssignmentId, Status>>,
     telemetry: crate::telemetry::Telemetry,
     wake: Notify,
+    peers: Arc<Peers>,
+    /// Whether this server runs the rollouts.
+    leading: AtomicBool,
+    mirror: mirror::Mirror,
+    relay: mirror::Relay,
+    forwarded_exports: Arc<tokio::sync::Semaphore>,
 }
 
 impl Configs {
@@ -94,6 +133,7 @@ impl Configs {
         store: Store,
         sealer: Sealer,
         hub: Arc<Hub>,
+        peers: Arc<Peers>,
         settings: &crate::Settings,
     ) -> Result<Self, StoreError> {
         let plan = Plan::load(&store, sealer).await?;
@@ -111,6 +151,11 @@ impl Configs {
             statuses: Mutex::default(),
             telemetry: Default::default(),
             wake: Notify::new(),
+            peers,
+            leading: AtomicBool::new(false),
+            mirror: mirror::Mirror::default(),
+            relay: mirror::Relay::default(),
+            forwarded_exports: Arc::new(tokio::sync::Semaphore::new(own_metrics::MAX_FORWARDED)),
         })
     }
 
@@ -137,8 +182,31 @@ impl Configs {
         Ok(())
     }
 
+    /// Rereads the whole plan after another server changed it, and updates every agent's offers.
+    pub(crate) async fn reload_plan(
+        &self,
+        server: &opamp_server::Server<crate::opamp::Endpoint>,
+    ) -> Result<(), StoreError> {
+        let _changing = self.changing.lock().await;
+        self.install_plan(Plan::load(&self.store, self.plan().secrets.sealer.clone()).await?);
+        Self::decide_all(server).await;
+        Ok(())
+    }
+
+    /// Lets this server run the rollouts.
+    pub(crate) fn lead(&self) {
+        self.leading.store(true, Ordering::Release);
+        self.relay.clear();
+        self.wake.notify_one();
+    }
+
     /// From now on they want this.
     fn set_plan(&self, plan: Plan) {
+        self.install_plan(plan);
+        self.peers.publish(Notice::Plan);
+    }
+
+    fn install_plan(&self, plan: Plan) {
         *self.plan.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(plan);
         self.wake.notify_one();
     }
@@ -147,22 +215,11 @@ impl Configs {
         self.news.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what is new about an agent. A fault stays until somebody looks, whatever the agent says or does after it,
-    /// and so does that it is to be compared.
-    fn note(&self, key: (InstanceUid, Slot), mut news: News) {
-        if news.place.state == ConfigState::Failed {
-            news.fault = Some(Box::new(news.place.clone()));
-        }
-        match self.news().entry(key) {
-            Entry::Vacant(free) => drop(free.insert(news)),
-            Entry::Occupied(mut known) => {
-                let earlier = known.get_mut();
-                news.fault = news.fault.or_else(|| earlier.fault.take());
-                news.reports_anew |= earlier.reports_anew;
-                news.progressed |= earlier.progressed;
-                *earlier = news;
-            }
-        }
+    /// Notes what is new about an agent.
+    fn note(&self, key: (InstanceUid, Slot), news: News) {
+        let news = news.with_fault();
+        self.relay(key, &news);
+        merge(&mut self.news(), key, news);
         self.wake.notify_one();
     }
 }

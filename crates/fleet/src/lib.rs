@@ -2,6 +2,7 @@
 //! `runtime` and `context` assemble the features, and `opamp` is the protocol handler that passes reports to them.
 
 mod agents;
+mod cluster;
 mod components;
 mod configs;
 mod connections;
@@ -11,6 +12,7 @@ mod enrolment;
 pub mod metrics;
 mod opamp;
 mod packages;
+mod peers;
 mod restarts;
 mod runtime;
 mod targets;
@@ -26,6 +28,7 @@ pub use runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .merge(agents::routes::router())
+        .merge(cluster::routes::router())
         .merge(configs::routes::router())
         .merge(connections::routes::router())
         .merge(packages::routes::router())

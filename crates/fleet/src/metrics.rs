@@ -73,6 +73,11 @@ impl Metrics {
         self.0.server.traffic()
     }
 
+    /// Admission control.
+    pub fn admission(&self) -> &opamp_server::Admission {
+        self.0.server.admission()
+    }
+
     /// Open WebSocket connections.
     pub fn websockets(&self) -> usize {
         self.0.server.websockets()

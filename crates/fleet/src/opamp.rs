@@ -4,6 +4,7 @@
 mod endpoint;
 mod origin;
 mod outgoing;
+pub(crate) mod polls;
 pub(crate) mod scrub;
 mod state;
 mod watched;

@@ -2,6 +2,7 @@
 
 pub(crate) mod routes;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use model::restart::REQUESTED;
@@ -11,7 +12,8 @@ use opamp_server::Server;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
-use crate::opamp::Endpoint;
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{TIMEOUT, Uid, route, wrap};
 
 const PERIOD: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,30 +26,58 @@ async fn begin(
     entry: AuditEntry,
 ) -> Result<i64, StoreError> {
     let endpoint = server.handler();
-    // The start times to compare with must be stored first.
-    let _ = tokio::time::timeout(FLUSH_TIMEOUT, endpoint.outgoing.flush()).await;
-    let (mut states, mut live) = (Vec::new(), Vec::new());
-    for uid in uids {
-        let state = match server.agents().get(uid) {
-            None => "offline",
-            Some(agent) if !agent.data().is_approved() => "unapproved",
-            Some(agent) if !agent.read(|session| session.capabilities().has(AcceptsRestartCommand)) => {
-                "unsupported"
-            }
-            Some(agent) => {
-                live.push(agent);
-                REQUESTED
-            }
-        };
-        states.push((uid, state));
-    }
+    let uids = wrap(uids);
+    let (local, remote) = tokio::join!(
+        states(server, uids.clone()),
+        endpoint.peers.cluster.call_all::<Vec<_>>(route::RESTARTABLE, &uids, TIMEOUT)
+    );
+    let known: HashMap<_, _> = remote
+        .into_iter()
+        .flat_map(|(_, states)| states.unwrap_or_default())
+        .chain(local)
+        .map(|(Uid(uid), state)| (uid, state))
+        .collect();
+    let state = |uid| match known.get(uid) {
+        None => "offline",
+        Some(Readiness::Unapproved) => "unapproved",
+        Some(Readiness::Unsupported) => "unsupported",
+        Some(Readiness::Ready) => REQUESTED,
+    };
+    let states: Vec<_> = uids.iter().map(|Uid(uid)| (*uid, state(uid))).collect();
+    let live = wrap(states.iter().filter(|(_, state)| *state == REQUESTED).map(|(uid, _)| *uid));
     let id = endpoint.store.begin_restart(states, clock::now().after(timeout), entry).await?;
     endpoint.restart_begun.notify_one();
-    for agent in live {
-        // An agent that has disconnected meanwhile times out.
+    send(server, live.clone());
+    endpoint.peers.ask::<()>(route::RESTART, &live).await;
+    Ok(id)
+}
+
+/// Whether a connected agent can be restarted.
+#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Readiness {
+    Unapproved,
+    Unsupported,
+    Ready,
+}
+
+/// The readiness of those agents that are on this server.
+pub(crate) async fn states(server: &Server<Endpoint>, uids: Vec<Uid>) -> Vec<(Uid, Readiness)> {
+    // The start times to compare with must be stored first.
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, server.handler().outgoing.flush()).await;
+    let state =
+        |agent: &LiveAgent| match agent.read(|session| session.capabilities().has(AcceptsRestartCommand)) {
+            _ if !agent.data().is_approved() => Readiness::Unapproved,
+            false => Readiness::Unsupported,
+            true => Readiness::Ready,
+        };
+    uids.into_iter().filter_map(|uid| Some((uid, state(&*server.agents().get(uid.0)?)))).collect()
+}
+
+/// Sends the command to those agents that are on this server. One that has disconnected meanwhile times out.
+pub(crate) fn send(server: &Server<Endpoint>, uids: Vec<Uid>) {
+    for agent in uids.into_iter().filter_map(|uid| server.agents().get(uid.0)) {
         let _ = agent.restart();
     }
-    Ok(id)
 }
 
 /// Records outcomes while any restart is open, including those from before the server started.

@@ -11,6 +11,7 @@ use opamp_proto::server::SessionSettings;
 use opamp_proto::wire::ServerCapabilities as Bit;
 use opamp_server::{Server, TlsSource};
 use server_base::blobs::files::FileBlobs;
+use server_base::cluster::{Cluster, Member};
 use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use server_base::secrets::Sealer;
@@ -21,11 +22,13 @@ use tokio::sync::watch;
 
 use crate::Context;
 use crate::agents::{self, Fleet};
+use crate::cluster::{calls, invalidation};
 use crate::components::Components;
 use crate::configs::{Configs, Rollouts};
 use crate::enrolment::Credentials;
 use crate::metrics::Metrics;
 use crate::opamp::{Census, Endpoint, Watched, WriteBehind};
+use crate::peers::Peers;
 use crate::trust::{self, Trust};
 
 /// The path of the OpAMP endpoint (MODEL-7).
@@ -41,6 +44,8 @@ pub struct Settings {
     pub terminates_tls: bool,
     /// Maximum number of stored agents.
     pub max_agents: Option<u64>,
+    /// Maximum number of connections that may be waiting for admission.
+    pub max_admissions: usize,
     /// Maximum size of an OpAMP message in bytes.
     pub max_message: opamp_proto::limits::MessageLimit,
     /// Proxies whose forwarded headers are trusted.
@@ -77,8 +82,11 @@ impl Runtime {
         store: Store,
         sealer: Sealer,
         hub: Arc<Hub>,
+        cluster: Arc<Cluster>,
         settings: Settings,
     ) -> Result<Self, StoreError> {
+        let cursor = invalidation::Cursor::at_end(&store).await?;
+        let peers = Arc::new(Peers::new(cluster, store.clone()));
         let credentials = Arc::new(Credentials::default());
         for (hash, credential) in store.credential_hashes().await? {
             credentials.add(hash, &credential);
@@ -86,7 +94,8 @@ impl Runtime {
         let counts = store.agent_counts().await?;
         let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
         let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
-        let configs = Arc::new(Configs::load(store.clone(), sealer, hub.clone(), &settings).await?);
+        let configs =
+            Arc::new(Configs::load(store.clone(), sealer, hub.clone(), peers.clone(), &settings).await?);
         let endpoint = Endpoint {
             store: store.clone(),
             credentials: credentials.clone(),
@@ -103,8 +112,11 @@ impl Runtime {
             components: Components::load(store.clone()).await?,
             custom_messages: Default::default(),
             restart_begun: Default::default(),
+            peers,
+            cursor,
         };
         let server = Server::new(endpoint, protocol_settings(&settings));
+        server.admission().set_limit(settings.max_admissions);
         crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
         crate::configs::own_metrics::mount(&server);
         Ok(Self { settings, store, server, credentials, census, hub, configs })
@@ -154,6 +166,46 @@ impl Runtime {
         Ok(Serving { server: self.server.clone(), end, writer: tokio::spawn(writer.run(ending)), threads })
     }
 
+    /// Rereads everything that an earlier leader may have changed. Call it before [`Self::lead`].
+    pub async fn catch_up(&self) -> Result<(), StoreError> {
+        invalidation::catch_up(&self.server, true).await
+    }
+
+    /// Starts the rollouts and the other tasks that only the leader runs.
+    pub fn lead(&self, base: &server_base::Context) {
+        self.configs.lead();
+        base.spawn(trust::task::prune(self.store.clone()));
+        base.spawn(crate::restarts::run(self.server.clone()));
+        base.spawn(agents::expiry::run(self.clone()));
+    }
+
+    /// The routes that other servers call on the cluster listener.
+    pub fn peer_router(&self) -> axum::Router {
+        calls::router(self.server.clone())
+    }
+
+    /// How many notices this server has published.
+    pub fn published(&self) -> u64 {
+        self.server.handler().peers.published()
+    }
+
+    /// Waits until the other servers have applied this one's changes.
+    pub async fn settle(&self) {
+        self.server.handler().peers.settle().await;
+    }
+
+    /// Rereads the cached state on all servers, after a write whose outcome is unknown.
+    pub fn invalidate(&self) {
+        self.server.handler().peers.doubt.notify_one();
+    }
+
+    /// The server that holds an agent's session, if any.
+    pub async fn holder(&self, uid: &str) -> Option<Member> {
+        let (uid, cluster) = (uid.parse().ok()?, &self.server.handler().peers.cluster);
+        let epoch = self.store.agent_owners(vec![uid]).await.ok()?.pop()??;
+        cluster.members().into_iter().find(|member| member.epoch == epoch)
+    }
+
     fn tls(&self, source: &server_base::ca::CertificateSource) -> io::Result<TlsSource> {
         let plain = source.server_config(&[b"http/1.1"]).map_err(io::Error::other)?;
         let mutual = source.mutual_config(&[b"http/1.1"]).map_err(io::Error::other)?;
@@ -167,9 +219,10 @@ impl Runtime {
         base.spawn(agents::silence::run(self.server.clone()));
         base.spawn(agents::alive::run(self.clone()));
         base.spawn(trust::task::run(self.server.clone()));
-        base.spawn(trust::task::prune(self.store.clone()));
-        base.spawn(crate::restarts::run(self.server.clone()));
-        base.spawn(agents::expiry::run(self.clone()));
+        if self.store.is_shared() {
+            base.spawn(self.server.handler().peers.clone().run());
+            base.spawn(invalidation::run(self.server.clone()));
+        }
         let Self { configs, server, store, hub, settings, .. } = self.clone();
         base.spawn(Rollouts::new(configs, server, store, hub, settings.rollout_patience).run());
     }
@@ -185,6 +238,13 @@ pub struct Serving {
 }
 
 impl Serving {
+    /// Refuses new WebSockets and closes the open ones evenly over `period`.
+    pub async fn drain(&self, period: Duration) {
+        if !period.is_zero() {
+            self.server.drain(period).await;
+        }
+    }
+
     /// Asks connected agents to reconnect later, and waits briefly for them to close.
     pub async fn close_connections(&self) {
         self.server.close(CLOSE_AGENTS).await;

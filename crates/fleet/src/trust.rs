@@ -4,6 +4,7 @@
 mod changes;
 mod issuer;
 mod queue;
+pub(crate) mod remote;
 pub(crate) mod routes;
 mod sessions;
 pub(crate) mod task;
@@ -76,9 +77,8 @@ impl Trust {
         settings.bootstrap.is_some() || settings.issuer.current_ca().is_some()
     }
 
-    async fn reload(&self) -> Result<(), StoreError> {
-        self.settings.store(Settings::load(&self.store, &self.sealer).await?);
+    fn install(&self, settings: Arc<Settings>) {
+        self.settings.store(settings);
         self.generation.fetch_add(1, Ordering::SeqCst);
-        Ok(())
     }
 }

@@ -33,7 +33,7 @@ pub use registry::registry_endpoint;
 pub use scheduler::failover::Timers;
 pub use services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
 use services::{Services, controller};
-pub use volumes::backup_endpoint;
+pub use volumes::{DIRECTORY as VOLUME_BACKUPS, backup_endpoint};
 
 /// The hosting routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
@@ -76,9 +76,9 @@ impl Runtime {
         let services = Services::load(store, sealer, hub, live, ranges).await?;
         Ok(Self {
             services,
+            backups: Arc::new(volumes::Backups::open(&blobs)),
             blobs,
             uploads: Arc::default(),
-            backups: Arc::new(volumes::Backups::open(data_dir)),
             agents: Arc::new(Agents::new(data_dir, ranges.networks)),
         })
     }

@@ -215,9 +215,10 @@ async fn epoch_of(store: &Store) -> Result<String, StoreError> {
         }
         store.hosts_adopt().await?;
     }
-    let epoch = new_epoch();
-    store.put_setting(EPOCH, format!("{epoch} {restored}")).await?;
-    Ok(epoch)
+    // Of servers that start together, the first one's epoch counts.
+    store.swap_setting(EPOCH, known, format!("{} {restored}", new_epoch()), None).await?;
+    let stored = store.setting(EPOCH).await?.unwrap_or_default();
+    Ok(stored.split(' ').next().unwrap_or_default().to_owned())
 }
 
 fn new_epoch() -> String {

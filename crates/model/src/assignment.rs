@@ -26,15 +26,15 @@ pub use standing::{ConfigState, Held, Place, Standing};
 pub use strategy::Strategy;
 
 /// The number of a configuration in the database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ConfigId(pub i64);
 
 /// The number of a revision in the database; unique over all configurations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct RevisionId(pub i64);
 
 /// The number of an assignment in the database; a smaller one is older.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct AssignmentId(pub i64);
 
 impl fmt::Display for AssignmentId {
@@ -178,7 +178,7 @@ pub enum ApprovalState {
 }
 
 /// What an agent has or had from the server in one slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Given {
     /// This revision, which may be another resource's.
     Revision(RevisionId),

@@ -53,7 +53,7 @@ impl FromStr for ConnectionState {
 }
 
 /// What an agent speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Transport {
     /// A WebSocket.
     WebSocket,

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 /// Milliseconds since 1970-01-01T00:00:00Z; negative before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub struct UnixMillis(pub i64);
 
 impl UnixMillis {

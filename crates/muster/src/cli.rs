@@ -17,6 +17,7 @@ mod agent_commands;
 mod agents;
 mod assignments;
 pub(crate) mod builds;
+pub(crate) mod cluster;
 mod configs;
 mod connections;
 mod deploy;
@@ -169,6 +170,8 @@ pub(crate) enum Command {
     Volumes(volumes::VolumesArgs),
     /// List and remove images in the built-in registry
     Images(images::ImagesArgs),
+    /// Show the servers that share the database
+    Cluster(cluster::ClusterArgs),
     /// Send signed notifications about failures
     Webhooks(webhooks::WebhooksArgs),
     /// Run a Collector or another program under OpAMP management
@@ -181,11 +184,11 @@ pub(crate) enum Command {
     Passwd(access::PasswdArgs),
     /// Show and export the audit log
     Audit(access::AuditArgs),
-    /// Run maintenance tasks on the local data directory
+    /// Run maintenance tasks on the database and data directory
     Admin(AdminArgs),
-    /// Back up a data directory
+    /// Back up the database, packages and images
     Backup(operations::BackupArgs),
-    /// Restore a backup into a new data directory
+    /// Restore a backup into a new data directory or an empty PostgreSQL database
     Restore(operations::RestoreArgs),
     /// Diagnose a server on this machine
     Doctor(operations::DoctorArgs),
@@ -233,12 +236,26 @@ pub(crate) struct ServerArgs {
     /// Trust X-Forwarded headers from this reverse proxy address or network (repeatable)
     #[arg(long, env = "MUSTER_TRUSTED_PROXY", value_name = "CIDR", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
+    #[command(flatten)]
+    pub(crate) storage: operations::StorageArgs,
+    /// Listen address for other servers (PostgreSQL only)
+    #[arg(long, env = "MUSTER_CLUSTER_LISTEN", default_value = control_plane::config::DEFAULT_CLUSTER_LISTEN, value_name = "ADDRESS")]
+    pub(crate) cluster_listen: String,
+    /// Address at which other servers reach this one [default: the listen address, or the local address towards the database]
+    #[arg(long, env = "MUSTER_CLUSTER_ADVERTISE", value_name = "HOST:PORT")]
+    pub(crate) cluster_advertise: Option<String>,
+    /// Period over which shutdown disconnects agents, up to 1h [default: 20s with PostgreSQL, otherwise 0]
+    #[arg(long, env = "MUSTER_DRAIN_TIMEOUT", value_name = "DURATION")]
+    pub(crate) drain_timeout: Option<String>,
+    /// Maximum number of agents being admitted at once; others are told to retry; 0 for no limit
+    #[arg(long, env = "MUSTER_MAX_ADMISSIONS", default_value_t = control_plane::config::DEFAULT_MAX_ADMISSIONS, value_name = "COUNT", value_parser = count)]
+    pub(crate) max_admissions: u64,
 }
 
 /// What `server` and `dev` share.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommonArgs {
-    /// Encryption key for secrets; keep it out of backups [default: master.key in the data directory]
+    /// Encryption key for secrets; keep it out of backups; required with PostgreSQL [default: master.key in the data directory]
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// Maximum decompressed OpAMP message size, up to 64MiB
@@ -353,6 +370,16 @@ pub(crate) struct AdminArgs {
 pub(crate) enum AdminVerb {
     /// Reset a user's password, print it and end the user's sessions
     ResetLogin(ResetLogin),
+    /// Create the key file that the servers of a PostgreSQL installation share
+    GenerateKey {
+        /// Key file to create; must not exist
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// Copy a SQLite installation to PostgreSQL and verify it
+    ///
+    /// The SQLite database is not changed. With --blob-store, packages, images and volume backups are copied too.
+    MigrateDatabase(operations::MigrateDatabase),
 }
 
 /// `muster admin reset-login`.
@@ -361,6 +388,8 @@ pub(crate) struct ResetLogin {
     /// Server data directory
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) database: operations::DatabaseArg,
     /// Username
     #[arg(long, short, default_value = "admin")]
     pub(crate) user: String,

@@ -1,5 +1,6 @@
 //! The operator's commands: each talks to the API of a server, except `admin`, which works on the data itself.
 
+mod admin;
 #[cfg(target_os = "linux")]
 pub(crate) mod agent;
 mod agent_commands;
@@ -11,6 +12,7 @@ mod assign;
 mod assignments;
 mod audit;
 mod certificates;
+mod cluster;
 mod components;
 mod config_secrets;
 mod configs;
@@ -37,10 +39,11 @@ mod webhooks;
 
 use tokio::runtime::Runtime;
 
-use crate::cli::{AdminArgs, AdminVerb, CompletionArgs, ResetLogin};
-use crate::failure::{Failure, Kind};
+use crate::cli::CompletionArgs;
+use crate::failure::Failure;
 use crate::output;
 
+pub(crate) use admin::admin;
 #[cfg(target_os = "linux")]
 pub(crate) use agent::agent;
 pub(crate) use agents::agents;
@@ -49,6 +52,7 @@ pub(crate) use archive::{backup, restore};
 pub(crate) use assignments::assignments;
 pub(crate) use audit::audit;
 pub(crate) use certificates::certificates;
+pub(crate) use cluster::cluster;
 pub(crate) use configs::configs;
 pub(crate) use connections::connections;
 pub(crate) use contexts::contexts;
@@ -72,20 +76,6 @@ fn runtime() -> Result<Runtime, Failure> {
 pub(crate) fn agent(_args: crate::cli::agent::AgentArgs, _debug: bool) -> Result<(), Failure> {
     Err(Failure::usage("the host agent runs only on Linux")
         .hint("To add a Linux host, run: muster hosts add"))
-}
-
-/// `muster admin`.
-pub(crate) fn admin(args: AdminArgs) -> Result<(), Failure> {
-    let AdminVerb::ResetLogin(ResetLogin { data_dir, user }) = args.verb;
-    let reset = control_plane::admin::reset_login(&data_dir, Some(&user), env!("CARGO_PKG_VERSION"));
-    let password = runtime()?.block_on(reset).map_err(|error| match error {
-        control_plane::admin::ResetError::NoUser(_) => Failure::new(Kind::NotFound, error.to_string()),
-        other => Failure::of(&other),
-    })?;
-    output::line(&format!(
-        "user      {user}\npassword  {password}\nAll sessions of {user} were revoked. This password is \
-         shown once."
-    ))
 }
 
 /// `muster completion`.

@@ -69,6 +69,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::PortForward(args) => command::hosting::port_forward(args, global),
         Command::Volumes(args) => command::hosting::volumes(args, global),
         Command::Images(args) => command::hosting::images(args, global),
+        Command::Cluster(args) => command::cluster(args, global),
         Command::Webhooks(args) => command::webhooks(args, global),
         Command::Supervisor(args) => command::supervisor(args, global),
         Command::Users(args) => command::users(args, global),

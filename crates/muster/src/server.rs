@@ -3,8 +3,10 @@
 use std::num::NonZero;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use control_plane::{Addresses, App, BuildError, Config, ConfigError, Listeners, RawConfig};
+use control_plane::{Addresses, App, BuildError, Config, ConfigError, Listeners, RawConfig, ServeError};
 use tokio::sync::Notify;
 
 use crate::cli::{CommonArgs, ServerArgs};
@@ -13,6 +15,7 @@ use crate::{logging, output, ready_file};
 
 /// Threads for console, API and background tasks; agents have threads of their own.
 const WORKERS: usize = 2;
+const REJOIN_RETRY: Duration = Duration::from_secs(2);
 
 /// Runs the server.
 pub(crate) fn run(args: ServerArgs, debug: bool) -> Result<(), Failure> {
@@ -38,8 +41,19 @@ fn raw(args: ServerArgs) -> RawConfig {
         tls_key,
         public_metrics,
         trusted_proxy,
+        storage,
+        cluster_listen,
+        cluster_advertise,
+        drain_timeout,
+        max_admissions,
     } = args;
     RawConfig {
+        database_url: storage.database.database_url,
+        blob_store: storage.blobs.blob_store,
+        cluster_listen,
+        cluster_advertise,
+        drain_timeout,
+        max_admissions,
         insecure_http,
         public_url,
         tls_cert,
@@ -125,7 +139,10 @@ impl Started {
         if first.is_login_lost {
             lines.push(String::new());
             lines.push("Nobody has logged in yet. If you lost the initial password, reset it:".to_owned());
-            lines.push(format!("  muster admin reset-login --data-dir {}", data_dir.display()));
+            lines.push(match self.app.config().database_url {
+                Some(_) => "  muster admin reset-login --database-url URL".to_owned(),
+                None => format!("  muster admin reset-login --data-dir {}", data_dir.display()),
+            });
         }
         if let Some(password) = &first.admin_password {
             lines.push(String::new());
@@ -174,8 +191,70 @@ impl Started {
                 () = failed.notified() => {}
             }
         };
-        app.serve(listeners, ready, stop).await.map_err(|error| Failure::of(&error))?;
+        serve_and_rejoin(app, listeners, ready, stop).await?;
         failure.map_or(Ok(()), Err)
+    }
+}
+
+/// Serves, and starts over with a new epoch whenever the cluster evicts this server.
+async fn serve_and_rejoin(
+    mut app: App,
+    mut listeners: Listeners,
+    ready: impl FnOnce(),
+    stop: impl Future<Output = ()>,
+) -> Result<(), Failure> {
+    let (config, mut ready) = (app.config().clone(), Some(ready));
+    let (asked, mut stop) = (AtomicBool::new(false), std::pin::pin!(stop));
+    loop {
+        let spare = listeners
+            .cluster
+            .as_ref()
+            .map(|_| listeners.try_clone())
+            .transpose()
+            .map_err(|error| Failure::of(&error))?;
+        let stopped = async {
+            stop.as_mut().await;
+            asked.store(true, Ordering::Relaxed);
+        };
+        listeners = match (
+            app.serve(listeners, || ready.take().into_iter().for_each(|ready| ready()), stopped).await,
+            spare,
+        ) {
+            (Err(ServeError::Evicted), _) if asked.load(Ordering::Relaxed) => return Ok(()),
+            (Err(error @ ServeError::Evicted), Some(spare)) => {
+                tracing::warn!("{error}; rejoining");
+                spare
+            }
+            (result, _) => return result.map_err(|error| Failure::of(&error)),
+        };
+        app = tokio::select! {
+            app = rebuild(&config) => app?,
+            () = &mut stop => return Ok(()),
+        };
+    }
+}
+
+/// Whether the database or the blob store may only be unreachable. Both worked before the eviction.
+fn is_outage(error: &BuildError) -> bool {
+    match error {
+        BuildError::Store(error) => error.is_retryable(),
+        other => matches!(other, BuildError::Blobs(_)),
+    }
+}
+
+/// Builds the server as soon as its storage is reachable.
+async fn rebuild(config: &Config) -> Result<App, Failure> {
+    loop {
+        match App::build(config.clone()).await {
+            Err(error) if is_outage(&error) => {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot rejoin the cluster; retrying"
+                );
+                tokio::time::sleep(REJOIN_RETRY).await;
+            }
+            result => return result.map_err(|error| Failure::of(&error)),
+        }
     }
 }
 

@@ -75,12 +75,28 @@ pub trait Handler: Sized + Send + Sync + 'static {
         let _ = (agent, direction, message);
     }
 
+    /// Lets another server answer an authenticated HTTP request, for applications that run several. `message` is the
+    /// decompressed body. `None` handles it here.
+    fn forward(
+        &self,
+        request: &http::request::Parts,
+        peer: &Peer,
+        message: &bytes::Bytes,
+    ) -> Option<Forwarding> {
+        let _ = (request, peer, message);
+        None
+    }
+
     /// Whether a message must be turned away because there is too much to do (THROTTLE-1, THROTTLE-5). Asked
     /// for each message.
     fn overload(&self) -> Option<Overload> {
         None
     }
 }
+
+/// Another server's response: see [`Handler::forward`].
+pub type Forwarding =
+    std::pin::Pin<Box<dyn Future<Output = http::Response<http_body_util::Full<bytes::Bytes>>> + Send>>;
 
 /// Which way a message goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

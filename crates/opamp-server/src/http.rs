@@ -39,6 +39,9 @@ where
         Ok(message) => message,
         Err(response) => return *response,
     };
+    if let Some(response) = shared.handler.forward(&head, &peer, &message) {
+        return response.await;
+    }
     let mut via = Via::new(shared, principal, peer, None);
     let hint = named_uid(&head.headers);
     via.flow().received(message.len());

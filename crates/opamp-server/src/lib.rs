@@ -41,7 +41,9 @@ pub use admission::Admission;
 pub use agent::{Agent, CloseReason, Disconnect, Peer};
 pub use agents::Agents;
 pub use fallback::FallbackBody;
-pub use handler::{ConnectRequest, Direction, Forwarding, Handler, Overload, Refusal, Rejection, StatusReport};
+pub use handler::{
+    ConnectRequest, Direction, Forwarding, Handler, Overload, Refusal, Rejection, StatusReport,
+};
 pub use listener::TlsSource;
 pub use opamp_proto;
 pub use opamp_proto::server::Transport;

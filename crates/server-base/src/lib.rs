@@ -6,6 +6,7 @@ pub mod auth;
 pub mod blobs;
 pub mod ca;
 pub mod clock;
+pub mod cluster;
 pub mod events;
 pub mod http;
 pub mod random;
@@ -34,15 +35,19 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(webhooks::routes::router())
 }
 
-/// Starts the shared background tasks. They end when the server stops.
+/// Starts the background tasks of every server. They end when the server stops.
 pub fn start(context: &Context) {
     context.spawn(events::task::run(context.hub.clone()));
-    context.spawn(auth::task::run(context.store.clone()));
-    context.spawn(blobs::expire(context.store.clone()));
-    context.spawn(webhooks::run(context.clone()));
     if let Some(certificates) = context.certificates.clone() {
         context.spawn(ca::task::run(certificates));
     }
+}
+
+/// Starts the background tasks that only the leader runs.
+pub fn lead(context: &Context) {
+    context.spawn(auth::task::run(context.store.clone()));
+    context.spawn(blobs::expire(context.store.clone()));
+    context.spawn(webhooks::run(context.clone()));
 }
 
 /// Locks a mutex, ignoring poisoning.

@@ -1,5 +1,6 @@
 //! `/healthz` and `/readyz`, for whoever restarts the server or sends it traffic. Nobody logs in for them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::extract::State;
@@ -18,7 +19,14 @@ const ASK_AGAIN: Duration = Duration::from_secs(5);
 
 /// What was found last.
 #[derive(Debug, Default)]
-pub(crate) struct Readiness(Mutex<Option<(Instant, Result<(), String>)>>);
+pub(crate) struct Readiness(Mutex<Option<(Instant, Result<(), String>)>>, AtomicBool);
+
+impl Readiness {
+    /// Fails the check from now on, so that load balancers stop sending new connections.
+    pub(crate) fn drain(&self) {
+        self.1.store(true, Ordering::Relaxed);
+    }
+}
 
 /// `GET /healthz`: the process lives.
 pub(super) async fn healthz() -> &'static str {
@@ -27,6 +35,9 @@ pub(super) async fn healthz() -> &'static str {
 
 /// `GET /readyz`: the process can do its work, which is to read and write the database.
 pub(super) async fn readyz(State(context): State<Context>) -> Result<&'static str, ApiError> {
+    if context.readiness.1.load(Ordering::Relaxed) {
+        return Err(ApiError::unavailable("the server is shutting down", ASK_AGAIN));
+    }
     let mut last = context.readiness.0.lock().await;
     let found = match &*last {
         Some((at, found)) if at.elapsed() < HOLDS => found.clone(),

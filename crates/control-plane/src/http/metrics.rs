@@ -15,8 +15,11 @@ pub(super) async fn show(State(context): State<Context>, request: Request) -> Re
         let (mut parts, _) = request.into_parts();
         Caller::from_request_parts(&mut parts, &context.base).await?;
     }
-    let snapshot =
-        Snapshot::take(&context.base, context.fleet.metrics(), context.hosting.metrics().await?).await?;
+    let hosting = match &context.hosting {
+        Some(hosting) => Some(hosting.metrics().await?),
+        None => None,
+    };
+    let snapshot = Snapshot::take(&context.base, &context.cluster, context.fleet.metrics(), hosting).await?;
     let page = write(snapshot).map_err(|error| ApiError::internal(&error))?;
     let mut response = page.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));

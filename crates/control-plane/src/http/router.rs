@@ -34,10 +34,11 @@ fn describe(resources: OpenApi) -> OpenApi {
 /// The API's router, and the document that describes it.
 fn api(context: &Context) -> (Router<Context>, OpenApi) {
     let base = &context.base;
+    let hosting = context.hosting.as_ref().map(|it| hosting::api().with_state(it.context(base.clone())));
     let (resources, document) = OpenApiRouter::new()
         .merge(server_base::api().with_state(base.clone()))
         .merge(fleet::api().with_state(context.fleet.context(base.clone())))
-        .merge(hosting::api().with_state(context.hosting.context(base.clone())))
+        .merge(hosting.unwrap_or_default())
         .layer(middleware::from_fn(in_time))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .split_for_parts();
@@ -53,18 +54,22 @@ pub(crate) fn router(context: Context) -> Router {
     let (api, document) = api(&context);
     // Layers and backups are compressed already.
     let bulk = hosting::registry_endpoint().merge(hosting::backup_endpoint());
+    let of_leader = |routes: Router<hosting::Context>| match &context.hosting {
+        Some(hosting) => routes.with_state(hosting.context(context.base.clone())),
+        None => Router::new(),
+    };
     api.layer(middleware::from_fn_with_state(context.base.clone(), idempotency::once))
         .layer(middleware::from_fn(preconditions::gate))
         .layer(Extension(preconditions::Versioned::of(&document)))
         .layer(Extension(openapi::Text::of(&document)))
-        .merge(hosting::host_endpoint().with_state(context.hosting.context(context.base.clone())))
+        .merge(of_leader(hosting::host_endpoint()))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/metrics", get(metrics::show))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(console::serve)
         .layer(CompressionLayer::new().compress_when(worth_it))
-        .merge(bulk.with_state(context.hosting.context(context.base.clone())))
+        .merge(of_leader(bulk))
         .layer(middleware::from_fn(headers::secure))
         .with_state(context)
 }

@@ -68,13 +68,28 @@ impl Snapshot {
         page.gauges("muster_opamp_sessions", "Active agent sessions, by transport", "transport", sessions)?;
         let websockets = self.fleet.websockets() as u64;
         page.gauge("muster_opamp_websockets", "Open WebSocket connections", websockets as f64)?;
+        let admission = self.fleet.admission();
+        page.gauge(
+            "muster_opamp_admissions_pending",
+            "Agents that are being admitted",
+            admission.pending() as f64,
+        )?;
+        let shed = ConstCounter::new(admission.shed());
+        page.metric("muster_opamp_admissions_shed", "Agents told to retry by admission control", &shed)?;
         let enrolments = OUTCOMES.iter().zip(&self.fleet.counters().enrolments);
         let enrolments = enrolments.map(|(word, count)| (*word, count.load(Ordering::Relaxed)));
         page.counters("muster_enrolments", "Agent enrolment attempts, by outcome", "outcome", enrolments)
     }
 
     fn hosting(&self, page: &mut Page<'_>) -> fmt::Result {
-        let Hosting { hosts, adopting, without_engine, services, wanted, ready, deployments } = &self.hosting;
+        page.gauge("muster_cluster_servers", "Live servers", self.servers as f64)?;
+        page.gauge(
+            "muster_cluster_leader",
+            "Whether this server leads",
+            u8::from(self.hosting.is_some()).into(),
+        )?;
+        let Some(hosting) = &self.hosting else { return Ok(()) };
+        let Hosting { hosts, adopting, without_engine, services, wanted, ready, deployments } = hosting;
         page.gauges("muster_hosts", "Hosts, by state", "state", hosts.iter().copied())?;
         let adopts = "Hosts with removals suspended until an operator allows them";
         page.gauge("muster_hosts_adopting", adopts, *adopting as f64)?;

@@ -8,6 +8,7 @@ use fleet::metrics::Metrics;
 use hosting::metrics::Hosting;
 use model::ConfigState;
 use server_base::Context;
+use server_base::cluster::Cluster;
 use store::{AgentCounts, StoreError};
 
 use super::process::Process;
@@ -18,7 +19,9 @@ pub(crate) struct Snapshot {
     pub(super) version: String,
     pub(super) agents: AgentCounts,
     pub(super) configs: HashMap<ConfigState, u64>,
-    pub(super) hosting: Hosting,
+    /// `None` on a server that does not lead.
+    pub(super) hosting: Option<Hosting>,
+    pub(super) servers: usize,
     /// Live sessions over WebSocket and over HTTP.
     pub(super) sessions: [u64; 2],
     pub(super) fleet: Metrics,
@@ -37,7 +40,12 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// Looks at everything.
-    pub(crate) async fn take(base: &Context, fleet: Metrics, hosting: Hosting) -> Result<Self, StoreError> {
+    pub(crate) async fn take(
+        base: &Context,
+        cluster: &Cluster,
+        fleet: Metrics,
+        hosting: Option<Hosting>,
+    ) -> Result<Self, StoreError> {
         let store = &base.store;
         let (waiting_bytes, waiting_for) = fleet.write_backlog();
         let size = |suffix: &str| {
@@ -50,6 +58,7 @@ impl Snapshot {
             agents: store.agent_counts().await?,
             configs: store.config_counts().await?,
             hosting,
+            servers: cluster.members().len(),
             sessions: fleet.sessions(),
             waiting_bytes,
             waiting_for,

@@ -37,8 +37,19 @@ pub(crate) fn settings(dir: &Path) -> RawConfig {
     RawConfig { insecure_http: true, ..RawConfig::new(dir, "127.0.0.1:0", "127.0.0.1:0", "0.0.0-test") }
 }
 
-/// Checks settings and makes writes come soon.
-pub(crate) fn checked(raw: RawConfig) -> Config {
+/// Checks settings and makes writes come soon. `MUSTER_TEST_POSTGRES` moves the server to PostgreSQL.
+pub(crate) fn checked(mut raw: RawConfig) -> Config {
+    if raw.database_url.is_none()
+        && let Some(url) = testkit::postgres::requested_url(&raw.data_dir)
+    {
+        std::fs::create_dir_all(&raw.data_dir).unwrap();
+        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        std::fs::set_permissions(&raw.data_dir, private).unwrap();
+        let key = raw.key_file.get_or_insert(raw.data_dir.join("master.key"));
+        control_plane::admin::generate_key(key).unwrap();
+        raw.database_url = Some(url.into());
+        (raw.cluster_listen, raw.drain_timeout) = ("127.0.0.1:0".to_owned(), Some("0".to_owned()));
+    }
     raw.check().unwrap().with_write_behind(Duration::from_millis(20))
 }
 

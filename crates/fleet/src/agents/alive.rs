@@ -15,6 +15,10 @@ pub(crate) async fn run(runtime: Runtime) {
         clock.tick().await;
         let written = async {
             runtime.store.mark_alive(clock::now()).await?;
+            if runtime.store.is_shared() && runtime.census.is_limited() {
+                let counts = runtime.store.agent_counts().await?;
+                runtime.census.set(counts.total + counts.replaced);
+            }
             runtime.store.touch_credentials(runtime.credentials.take_uses()).await
         };
         if let Err(error) = written.await {

@@ -1,8 +1,6 @@
 //! What an agent is given and how far it is with it, as the API has it: from memory while it is connected, from the
 //! store otherwise.
 
-use std::sync::Arc;
-
 use agent_config::ConfigFiles;
 use agent_config::redact::redact_file;
 use agent_config::secret::Scrubber;
@@ -12,25 +10,21 @@ use model::{ConfigState, Place};
 use opamp_proto::InstanceUid;
 use store::{RevisionRow, StoredFile};
 
+use super::sessions::Session;
 use crate::configs::Plan;
 use crate::configs::checked;
-use crate::opamp::{LiveAgent, scrub};
+use crate::opamp::scrub;
 
 /// What was decided about an agent, where memory knows better than the store.
-pub(super) fn place(live: Option<&Arc<LiveAgent>>, stored: Option<Place>) -> Place {
-    match live {
-        Some(agent) => {
-            agent.data().placed().as_ref().map_or(Place::UNMANAGED, |placed| placed.place().clone())
-        }
-        None => stored.unwrap_or(Place::UNMANAGED),
-    }
+pub(super) fn place(live: Option<&Session>, stored: Option<Place>) -> Place {
+    live.map(|session| session.place.clone()).or(stored).unwrap_or(Place::UNMANAGED)
 }
 
 /// The words for it.
 pub(super) fn of(
     plan: &Plan,
     uid: InstanceUid,
-    live: Option<&Arc<LiveAgent>>,
+    live: Option<&Session>,
     stored: Option<Place>,
 ) -> AgentConfig {
     words(plan, uid, place(live, stored))

@@ -2,7 +2,6 @@
 //! an agent sends is text for people and never markup (S38).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use agent_config::redact::{MASK, names, redact_file, redact_message};
 use api::agents::{
@@ -16,11 +15,11 @@ use opamp_proto::wire::{self, Message};
 use serde_json::{Map, Value, json};
 use server_base::clock::rfc3339;
 
+use super::sessions::Session;
 use super::summary::{said, summary};
-use crate::opamp::LiveAgent;
 
 /// The agent's page.
-pub(super) fn detail(row: model::AgentDetail, live: Option<&Arc<LiveAgent>>) -> AgentDetail {
+pub(super) fn detail(row: model::AgentDetail, live: Option<&Session>) -> AgentDetail {
     let model::AgentDetail { summary: head, sequence_num, first_seen, enrolled_at, credential, parts } = row;
     let capabilities = head.capabilities;
     AgentDetail {
@@ -39,7 +38,7 @@ pub(super) fn detail(row: model::AgentDetail, live: Option<&Arc<LiveAgent>>) -> 
             .unwrap_or_default(),
         remote_config_status: part::<wire::RemoteConfigStatus>(&parts, Part::RemoteConfigStatus)
             .map(|status| remote_config_status(status.into())),
-        sequence_num: Some(live.and_then(|agent| agent.read(|s| s.sequence_num())).unwrap_or(sequence_num)),
+        sequence_num: Some(live.and_then(|agent| agent.sequence_num).unwrap_or(sequence_num)),
         enrolled_at: Some(rfc3339(enrolled_at)),
         credential: Some(CredentialRef { id: credential.id.to_string(), label: credential.label }),
         first_seen: Some(rfc3339(first_seen)),

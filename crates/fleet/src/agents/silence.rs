@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use model::UnixMillis;
 use model::state::Liveness;
-use opamp_server::Server;
+use opamp_server::{CloseReason, Server, Transport};
 use server_base::clock;
 use store::Mark;
 
@@ -26,10 +26,25 @@ pub(crate) async fn run(server: Server<Endpoint>) {
             let now = clock::now();
             server.agents().for_each(|agent| look_at(&server, agent, now));
             server.sweep_pollers();
+            release_pollers(&server);
         });
         if turn.await.is_err() {
             tracing::error!("cannot check for silent agents");
         }
+    }
+}
+
+/// Ends the sessions of polling agents that belong to another server since the membership changed.
+fn release_pollers(server: &Server<Endpoint>) {
+    let cluster = &server.handler().peers.cluster;
+    if cluster.is_shared() {
+        server.agents().for_each(|agent| {
+            if agent.transport() == Transport::Http
+                && cluster.owner(agent.instance_uid().as_bytes()).is_some()
+            {
+                server.end(agent, CloseReason::GoingAway);
+            }
+        });
     }
 }
 

@@ -1,16 +1,14 @@
 //! One row of the list as JSON: the store's row, and over it what memory knows better.
 
-use std::sync::Arc;
-
 use api::agents::{AgentConfig, AgentSummary, RemoteConfig};
 use model::{AgentFacts, ConnectionState, UnixMillis};
-use server_base::clock::{of_system, rfc3339};
+use server_base::clock::rfc3339;
 
+use super::sessions::Session;
 use crate::configs::Plan;
-use crate::opamp::{LiveAgent, transport_of};
 
-/// The row of an agent. `live` is its session on this server.
-pub(super) fn summary(row: model::AgentSummary, live: Option<&Arc<LiveAgent>>) -> AgentSummary {
+/// The row of an agent. `live` is its session.
+pub(super) fn summary(row: model::AgentSummary, live: Option<&Session>) -> AgentSummary {
     let model::AgentSummary {
         uid,
         facts,
@@ -30,7 +28,7 @@ pub(super) fn summary(row: model::AgentSummary, live: Option<&Arc<LiveAgent>>) -
     } = row;
     let AgentFacts { name, namespace, version, instance_id, host, host_id: _, os } = facts;
     let peer_address =
-        live.and_then(|agent| agent.principal().address).map_or(peer_address, |address| address.to_string());
+        live.and_then(|agent| agent.address).map_or(peer_address, |address| address.to_string());
     AgentSummary {
         instance_uid: uid.to_string(),
         name: said(name),
@@ -40,9 +38,9 @@ pub(super) fn summary(row: model::AgentSummary, live: Option<&Arc<LiveAgent>>) -
         host: said(host),
         os: said(os),
         state: state(live).as_str().to_owned(),
-        transport: Some(live.map_or(transport, |agent| transport_of(agent.transport())).as_str().to_owned()),
+        transport: Some(live.map_or(transport, |agent| agent.transport).as_str().to_owned()),
         peer_address: said(peer_address),
-        connected_since: live.map(|agent| rfc3339(agent.data().since())),
+        connected_since: live.map(|agent| rfc3339(agent.since)),
         last_seen: Some(rfc3339(heard(last_seen, live))),
         healthy,
         health_status: healthy.and(said(health_status)),
@@ -64,17 +62,17 @@ pub(super) fn mask(row: &mut model::AgentSummary, plan: &Plan) {
     }
 }
 
-fn state(live: Option<&Arc<LiveAgent>>) -> ConnectionState {
+fn state(live: Option<&Session>) -> ConnectionState {
     match live {
-        Some(agent) if agent.data().is_silent() => ConnectionState::Silent,
+        Some(agent) if agent.silent => ConnectionState::Silent,
         Some(_) => ConnectionState::Connected,
         None => ConnectionState::Disconnected,
     }
 }
 
 /// A heartbeat is not written, so memory knows better.
-fn heard(written: UnixMillis, live: Option<&Arc<LiveAgent>>) -> UnixMillis {
-    live.map_or(written, |agent| of_system(agent.last_heard()).max(written))
+fn heard(written: UnixMillis, live: Option<&Session>) -> UnixMillis {
+    live.map_or(written, |agent| agent.heard.max(written))
 }
 
 /// Empty text means that nothing was said.

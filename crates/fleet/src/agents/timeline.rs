@@ -22,7 +22,7 @@ impl Fleet {
     pub(crate) async fn timeline(&self, uid: InstanceUid) -> Result<Option<Timeline>, StoreError> {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let stored = self.store.agent_place(uid).await?;
-        let (live, plan) = (self.live(uid), self.configs.plan());
+        let (live, plan) = (self.live(uid).await, self.configs.plan());
         let assignment = config::place(live.as_ref(), stored).assignment;
         let agent = detail::detail(row, live.as_ref());
         let since = agent.first_seen.clone().unwrap_or_default();

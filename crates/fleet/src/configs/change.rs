@@ -20,6 +20,7 @@ use super::offers::retry_package;
 use super::preview::Proposal;
 use super::{Configs, Plan};
 use crate::opamp::Endpoint;
+use crate::peers::{Notice, Uid, route, wrap};
 
 /// Why an operator's change was not made.
 #[derive(Debug, thiserror::Error)]
@@ -145,9 +146,9 @@ impl Configs {
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
             Some(offer) => self.rejections.agents(id, offer.hash()),
             None if matches!(from.slot, Slot::Package(_)) => {
-                let failed =
-                    live(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
-                failed.map(|agent| agent.instance_uid()).collect()
+                let remote = self.peers.ask::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
+                let remote = remote.into_iter().flatten().map(|uid| uid.0);
+                remote.chain(self.retry_packages(server, id, revision)).collect()
             }
             None => Vec::new(),
         };
@@ -337,6 +338,7 @@ impl Configs {
                 self.require_secrets(&self.plan(), to.revision).await?;
                 self.store.set_override(to.clone(), by).await?;
                 self.rejections.set(uid, None);
+                self.peers.publish(Notice::Retry(Slot::Config, vec![Uid(uid)]));
                 true
             }
             None => self.store.remove_override(uid, by).await?,
@@ -407,13 +409,10 @@ impl Configs {
         let entry = by.with(before, Some(told(&next, &change.assignment)));
         let changed =
             self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Meanwhile)?;
-        for uid in retried {
-            if changed.slot == Slot::Config {
-                self.rejections.set(*uid, None);
-            }
-            self.news().entry((*uid, changed.slot)).and_modify(|news| news.fault = None);
+        self.clear_failures(server, changed.slot, retried);
+        if !retried.is_empty() {
+            self.peers.publish(Notice::Retry(changed.slot, wrap(retried.iter().copied())));
         }
-        self.decide_some(server, retried);
         next.apply(&change, changed.clone());
         let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
         let reach = match before == Some((&changed.selector, changed.priority)) {
@@ -422,6 +421,31 @@ impl Configs {
         };
         self.take_over(server, next, changed.id, reach).await?;
         Ok(changed)
+    }
+
+    /// Lets agents that failed try again.
+    pub(crate) fn clear_failures(&self, server: &Server<Endpoint>, slot: Slot, uids: &[InstanceUid]) {
+        for uid in uids {
+            if slot == Slot::Config {
+                self.rejections.set(*uid, None);
+            }
+            for mut all in [self.news(), server_base::lock(&self.relay.news)] {
+                all.entry((*uid, slot)).and_modify(|news| news.fault = None);
+            }
+        }
+        self.decide_some(server, uids);
+    }
+
+    /// Offers a version again to this server's agents that failed to install it, and returns them.
+    pub(crate) fn retry_packages(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        revision: RevisionId,
+    ) -> Vec<InstanceUid> {
+        let plan = self.plan();
+        let failed = live(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
+        failed.map(|agent| agent.instance_uid()).collect()
     }
 
     async fn take_over(

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::assignment::rollout::ANSWER_WITHIN;
-use model::assignment::{FaultKind, Rollout, Standing};
+use model::assignment::{FaultKind, Rollout};
 use model::{Assignment, AssignmentId, Grant, RevisionId, Slot};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
 
+use super::observed::Observed;
 use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 
@@ -39,11 +40,6 @@ impl Configs {
         }
     }
 
-    /// How far an agent is with what it is to have in a slot, and whether it is healthy.
-    pub(super) fn standing(&self, agent: &LiveAgent, slot: Slot) -> Option<(Standing, Option<bool>)> {
-        Some((self.tracked(agent, slot)?.standing?, agent.data().health()))
-    }
-
     /// The agents of a rollout whose faults are open: those that it released, or all when it was for all at once.
     pub(super) fn faulty(
         &self,
@@ -59,25 +55,23 @@ impl Configs {
         let now = clock::now().after(if is_silence { ANSWER_WITHIN } else { Duration::ZERO });
         let mut rollout = Rollout::new(assignment.batch_size, None);
         if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
-            for agent in live(server) {
-                if let Some(grant) = at_once(self, &agent, assignment, target) {
-                    rollout.release(agent.instance_uid(), &grant);
-                }
-            }
+            self.observe_all(server, assignment, |uid, observed| {
+                at_once(observed, assignment, target).iter().for_each(|grant| rollout.release(uid, grant));
+            });
         }
         let grants =
             || plan.grants(assignment.id).filter(|(_, to)| assignment.target.is_some_and(|id| to.is_for(id)));
         grants().for_each(|(uid, grant)| rollout.release(uid, grant));
         // The gate saw the first of the agents that disconnected, and the operator has seen them all.
         if assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Disconnected) {
-            let gone = grants().filter(|(uid, _)| server.agents().get(*uid).is_none());
+            let gone = grants().filter(|(uid, _)| self.observe(server, assignment, *uid, false).is_none());
             gone.for_each(|(uid, _)| rollout.record(uid, FaultKind::Disconnected));
         }
         for uid in rollout.watched() {
-            if let Some((standing, healthy)) =
-                server.agents().get(uid).and_then(|agent| self.standing(&agent, assignment.slot))
+            if let Some(observed) = self.observe(server, assignment, uid, false)
+                && let Some(standing) = observed.standing()
             {
-                rollout.hear(uid, standing, healthy);
+                rollout.hear(uid, standing, observed.healthy);
             }
         }
         rollout.forgive(now)
@@ -90,13 +84,8 @@ pub(super) fn met(revision: RevisionId, was_healthy: bool) -> Grant {
 }
 
 /// What a rollout to all at once gave to an agent; `None` when it is not one of its agents.
-pub(super) fn at_once(
-    configs: &Configs,
-    agent: &LiveAgent,
-    assignment: &Assignment,
-    target: RevisionId,
-) -> Option<Grant> {
-    let tracked = configs.tracked(agent, assignment.slot)?;
+pub(super) fn at_once(observed: &Observed, assignment: &Assignment, target: RevisionId) -> Option<Grant> {
+    let tracked = observed.tracked.as_ref()?;
     let (placed, was_healthy) = (tracked.desired, tracked.was_healthy);
     let is_its = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
     let takes = tracked.is_capable();

@@ -39,7 +39,7 @@ struct Assigned {
 }
 
 /// An agent's state in one slot, as a rollout sees it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Tracked {
     pub(super) desired: Desired,
     pub(super) place: Place,
@@ -184,16 +184,8 @@ impl Configs {
     }
 
     fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, moved: bool) {
-        let news = News {
-            place: tracked.place.clone(),
-            standing: tracked.standing,
-            healthy: agent.data().health(),
-            was_healthy: tracked.was_healthy,
-            fault: None,
-            reports_anew: false,
-            progressed: moved && tracked.standing == Some(Standing::Applying),
-        };
-        self.note((agent.instance_uid(), slot), news);
+        let progressed = moved && tracked.standing == Some(Standing::Applying);
+        self.note((agent.instance_uid(), slot), News::of(tracked, agent.data().health(), progressed));
     }
 
     /// The heartbeat interval that the agent was assigned and has applied.

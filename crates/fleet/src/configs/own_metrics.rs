@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use http::{HeaderMap, StatusCode, header};
 use model::{Slot, TokenHash};
 use opamp_proto::{InstanceUid, wire};
@@ -12,12 +13,15 @@ use server_base::clock;
 use super::{Configs, Plan};
 use crate::OPAMP_PATH;
 use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{SHORT_TIMEOUT, Uid, route};
 use crate::telemetry::otlp::Report;
 
 /// Below the OpAMP path, so that a proxy that forwards one forwards both.
 const PATH: &str = "/metrics";
 /// The largest export, uncompressed.
 const MAX_EXPORT: usize = 1 << 20;
+/// How many exports may be on their way to other servers.
+pub(super) const MAX_FORWARDED: usize = 256;
 /// The shortest time between two exports of an agent.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -64,7 +68,12 @@ fn authenticate(server: &Server<Endpoint>, headers: &HeaderMap) -> Option<Instan
     let uid = presented.strip_prefix("Bearer ")?.split_once('.')?.0.parse().ok()?;
     // Comparing hashes reveals nothing about the credential through timing.
     let is_valid = TokenHash::of(presented) == TokenHash::of(&authorization(&configs.plan(), uid));
-    (is_valid && configs.collects_metrics_of(&*server.agents().get(uid)?)).then_some(uid)
+    // In a cluster, the server that holds the agent decides.
+    let collects = server
+        .agents()
+        .get(uid)
+        .map_or(configs.peers.cluster.is_shared(), |it| configs.collects_metrics_of(&it));
+    (is_valid && collects).then_some(uid)
 }
 
 fn accept(server: &Server<Endpoint>, headers: &HeaderMap) -> Result<UploadSink, UploadRefusal> {
@@ -77,19 +86,48 @@ fn accept(server: &Server<Endpoint>, headers: &HeaderMap) -> Result<UploadSink, 
     {
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, "the Content-Type must be application/x-protobuf"));
     }
-    let configs = server.handler().configs.clone();
-    Ok(Box::new(move |body| {
-        let (telemetry, now) = (&configs.telemetry, clock::now());
-        // Dropped without an error, which would only cause a retry. The next export has the same counters.
-        if telemetry
-            .read(uid, |window| window.at())
-            .flatten()
-            .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
-        {
-            return Ok(());
-        }
-        let report = Report::decode(&body).ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
-        telemetry.record(uid, report, now);
-        Ok(())
+    let server = server.clone();
+    Ok(Box::new(move |body| match server.agents().get(uid) {
+        None if server.handler().peers.cluster.is_shared() => forward(server, uid, &body),
+        _ => record(&server.handler().configs, uid, &body),
     }))
+}
+
+fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), UploadRefusal> {
+    let (telemetry, now) = (&configs.telemetry, clock::now());
+    // Dropped without an error, which would only cause a retry. The next export has the same counters.
+    if telemetry
+        .read(uid, |window| window.at())
+        .flatten()
+        .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
+    {
+        return Ok(());
+    }
+    let report = Report::decode(body).ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
+    telemetry.record(uid, report, now);
+    Ok(())
+}
+
+/// Passes an export to the agent's server in the background. Counters are cumulative, so a lost one costs nothing.
+fn forward(server: Server<Endpoint>, uid: InstanceUid, body: &[u8]) -> Result<(), UploadRefusal> {
+    let permit = server.handler().configs.forwarded_exports.clone().try_acquire_owned();
+    let permit =
+        permit.map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "too many exports are being forwarded"))?;
+    let argument = (Uid(uid), BASE64_STANDARD.encode(body));
+    tokio::spawn(async move {
+        let (_permit, cluster) = (permit, &server.handler().peers.cluster);
+        let epoch = server.handler().store.agent_owners(vec![uid]).await.ok().and_then(|mut it| it.pop()?);
+        if let Some(owner) = cluster.peers().into_iter().find(|peer| Some(peer.epoch) == epoch) {
+            let _ = cluster.call::<()>(&owner, route::METRICS, &argument, SHORT_TIMEOUT).await;
+        }
+    });
+    Ok(())
+}
+
+/// Takes an export, in base64, that another server has authenticated.
+pub(crate) fn forwarded(server: &Server<Endpoint>, Uid(uid): Uid, body: String) {
+    let configs = &server.handler().configs;
+    if server.agents().get(uid).is_some_and(|agent| configs.collects_metrics_of(&agent)) {
+        let _ = record(configs, uid, &BASE64_STANDARD.decode(body).unwrap_or_default());
+    }
 }

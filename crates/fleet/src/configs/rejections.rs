@@ -8,6 +8,8 @@ use model::AssignmentId;
 use opamp_proto::InstanceUid;
 use store::{Rejection, Store, StoreError};
 
+use crate::peers::{Notice, Peers, Rejected, Uid};
+
 /// The rejection of each agent that has one.
 #[derive(Debug)]
 pub(super) struct Rejections(Mutex<Cache>);
@@ -47,13 +49,34 @@ impl Rejections {
         matching.map(|(uid, _)| *uid).collect()
     }
 
-    /// Writes what changed. After an error it is written by the next call.
-    pub(super) async fn flush(&self, store: &Store) -> Result<(), StoreError> {
+    /// Writes what changed, and tells the other servers, to which the agent may move. After an error it is written by
+    /// the next call.
+    pub(super) async fn flush(&self, store: &Store, peers: &Peers) -> Result<(), StoreError> {
         let dirty = std::mem::take(&mut self.lock().dirty);
         if dirty.is_empty() {
             return Ok(());
         }
-        let changes = dirty.iter().map(|uid| (*uid, self.get(*uid))).collect();
-        store.put_rejections(changes).await.inspect_err(|_| self.lock().dirty.extend(dirty))
+        let changes: Vec<_> = dirty.iter().map(|uid| (*uid, self.get(*uid))).collect();
+        let wire = |it: &Rejection| (it.assignment, hex::encode(&it.hash), it.error.clone());
+        let notice =
+            Notice::Rejections(changes.iter().map(|(uid, it)| (Uid(*uid), it.as_ref().map(wire))).collect());
+        store.put_rejections(changes).await.inspect_err(|_| self.lock().dirty.extend(dirty))?;
+        peers.publish(notice);
+        Ok(())
+    }
+}
+
+impl super::Configs {
+    /// Takes over what another server has stored, unless this one knows something newer.
+    pub(crate) fn adopt_rejections(&self, changes: Vec<(Uid, Option<Rejected>)>) {
+        let mut cache = self.rejections.lock();
+        for (Uid(uid), rejected) in changes {
+            if !cache.dirty.contains(&uid) {
+                cache.by_agent.remove(&uid);
+                cache.by_agent.extend(rejected.map(|(assignment, hash, error)| {
+                    (uid, Rejection { assignment, hash: hex::decode(hash).unwrap_or_default(), error })
+                }));
+            }
+        }
     }
 }

@@ -14,6 +14,7 @@ mod watch;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use model::assignment::{ApprovalState, FaultKind, Rollout, Standing, Step};
@@ -30,12 +31,16 @@ use super::live::met;
 use super::{AllNews, Configs, News, Plan};
 use crate::opamp::Endpoint;
 
+pub(crate) use release::{Prepare, Prepared};
+
 /// News are collected for so long.
 const COLLECT: Duration = Duration::from_millis(200);
 /// Rollouts are looked at at least so often: silence is no news.
 const LOOK: Duration = Duration::from_secs(2);
 /// The same while one is under way, and how often its agents are polled.
 const WATCH: Duration = Duration::from_secs(1);
+/// The same with other servers, whose news must be fetched.
+const SYNC: Duration = Duration::from_millis(300);
 /// How long a state that passes by itself may wait for what comes after it.
 const PASSING: Duration = Duration::from_secs(1);
 /// Agents written in one go.
@@ -66,12 +71,14 @@ pub(crate) struct Rollouts {
     heard: AllNews,
     /// Agents whose effective configuration is to be compared with what they were given.
     comparing: VecDeque<InstanceUid>,
-    /// Before this nobody could answer this server.
+    /// Before this, agents may not have been able to answer: this server began to lead, or another one left or joined.
     started: UnixMillis,
     /// When it was looked last who is there.
     looked: Instant,
     /// How long agents that left are waited for.
     absence: Option<Duration>,
+    /// The plan that every server had applied when they last reported; `None` if one did not answer.
+    synced: Option<Arc<Plan>>,
 }
 
 impl Rollouts {
@@ -96,6 +103,7 @@ impl Rollouts {
             started: clock::now(),
             looked: Instant::now(),
             absence,
+            synced: None,
         }
     }
 
@@ -105,9 +113,16 @@ impl Rollouts {
         loop {
             let look = if self.running.is_empty() { LOOK } else { WATCH };
             let look = if places.is_empty() { look } else { PASSING / 2 };
-            let wait = tokio::time::timeout(look, self.configs.wake.notified());
+            let has_peers = !self.configs.peers.cluster.peers().is_empty();
+            let wait =
+                tokio::time::timeout(if has_peers { SYNC } else { look }, self.configs.wake.notified());
             let _ = wait.await;
             tokio::time::sleep(COLLECT).await;
+            if !self.configs.leading.load(Ordering::Acquire) {
+                self.started = clock::now();
+                self.record(&mut places).await;
+                continue;
+            }
             // First the machines, so that nothing is heard that nobody listens to.
             if let Err(error) = self.meet_all().await {
                 tracing::warn!(
@@ -116,15 +131,10 @@ impl Rollouts {
                 );
                 continue;
             }
-            self.hear_all(&mut places);
-            self.write_down(&mut places).await;
-            self.configs.decide_damped(&self.server);
-            self.compare_some().await;
-            if self.looked.elapsed() >= WATCH {
-                self.look_around();
-            }
+            self.record(&mut places).await;
             if let Err(error) = self.turn().await {
-                // What was not written was not done; the next turn tries again.
+                // The next turn tries again. A commit whose answer was lost shows up in the reloaded plan.
+                self.configs.peers.doubt.notify_one();
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "rollouts are waiting for the database"
@@ -132,6 +142,23 @@ impl Rollouts {
             }
             self.publish().await;
         }
+    }
+
+    /// The part of a turn that every server does for its own agents.
+    async fn record(&mut self, places: &mut Places) {
+        self.hear_all(places);
+        self.write_down(places).await;
+        self.configs.decide_damped(&self.server);
+        self.compare_some().await;
+        if self.looked.elapsed() >= WATCH {
+            self.look_around();
+        }
+    }
+
+    /// Whether the agents on all servers are known as of this version of an assignment.
+    fn is_synced(&self, assignment: &Assignment) -> bool {
+        let synced = self.synced.as_ref().and_then(|plan| plan.assignment(assignment.id));
+        synced.is_some_and(|synced| synced.version == assignment.version)
     }
 
     /// Takes over what is new. The table is used again while there are news: to make one for a whole fleet in each turn
@@ -144,13 +171,20 @@ impl Rollouts {
         }
         let plan = self.configs.plan();
         for (key, news) in news.drain() {
-            self.hear(&plan, key, news, places);
+            self.hear(&plan, key, &news);
+            match places.entry(key) {
+                Entry::Occupied(mut known) => known.get_mut().0 = news.place,
+                Entry::Vacant(free) => drop(free.insert((news.place, Instant::now()))),
+            }
+            if news.reports_anew {
+                self.comparing.push_back(key.0);
+            }
         }
         self.heard = news;
     }
 
-    /// Takes over what is new about an agent, which may be gone by now.
-    fn hear(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), news: News, places: &mut Places) {
+    /// Tells the machines what is new about an agent, which may be gone by now.
+    fn hear(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), news: &News) {
         for (id, ((target, _), rollout)) in &mut self.running {
             let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
             if news.progressed {
@@ -173,19 +207,12 @@ impl Rollouts {
                 rollout.assume(uid, is_assumed(standing, &news.place));
             }
         }
-        match places.entry((uid, slot)) {
-            Entry::Occupied(mut known) => known.get_mut().0 = news.place,
-            Entry::Vacant(free) => drop(free.insert((news.place, Instant::now()))),
-        }
-        if news.reports_anew {
-            self.comparing.push_back(uid);
-        }
     }
 
     /// Writes what was decided; what the store does not take waits. So does for a moment what will be something else in
     /// the next: most agents answer an offer at once, and then only their answer is written.
     async fn write_down(&self, places: &mut Places) {
-        if let Err(error) = self.configs.rejections.flush(&self.store).await {
+        if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
         }
         let is_passing = |place: &Place| {
@@ -234,7 +261,7 @@ impl Rollouts {
             match assignment.state {
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
-                AssignmentState::Clearing => self.clear(assignment.id, assignment.slot).await?,
+                AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,
                 _ => {}
             }
         }
@@ -291,25 +318,28 @@ impl Rollouts {
         match rollout.step(now, 1) {
             Step::Wait(_) => return Ok((None, false)),
             Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
+            // A failure on the known agents is reason enough to stop, but going on needs all of them.
+            _ if !self.is_synced(assignment) => return Ok((None, false)),
             Step::Release(_) | Step::AskApproval | Step::Finish => {}
         }
-        let candidates = self.candidates(assignment.id, assignment.slot, target).await;
+        let candidates = self.candidates(assignment, target).await;
         let count = candidates.len();
         if self.awaits_reconnects(assignment, count as u64).await? {
             return Ok((None, false));
         }
-        let mut change = match rollout.step(now, count as u64) {
+        let change = match rollout.step(now, count as u64) {
             Step::AskApproval => {
                 let approval = ApprovalState::Pending;
-                AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() })
+                Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
             }
             Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
             // Without a canary nothing is settled, even if nobody is connected.
             _ if release::canary(assignment).is_some() => {
                 self.release(plan, (assignment, target), candidates, 0, now).await?
             }
-            _ => finish(assignment, target, now),
+            _ => Some(finish(assignment, target, now)),
         };
+        let Some(mut change) = change else { return Ok((None, false)) };
         if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
             change.event = steps::event(plan, &change.assignment);
         }
@@ -321,7 +351,10 @@ impl Rollouts {
     async fn carry_out(&self, plan: &Plan, change: AssignmentChange) -> Result<(), StoreError> {
         let id = change.assignment.id;
         let entry = entry(plan, &change);
-        let Some(now) = self.store.change_assignment(change.clone(), entry).await? else { return Ok(()) };
+        let Some(now) = self.store.change_assignment(change.clone(), entry).await? else {
+            self.configs.peers.doubt.notify_one();
+            return Ok(());
+        };
         tracing::info!(
             assignment = id.0,
             state = %now.state,

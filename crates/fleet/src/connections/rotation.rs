@@ -8,6 +8,7 @@ use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
 use crate::context::Context;
+use crate::peers::Notice;
 
 /// Creates the successor and offers it to every agent that connects with the old token.
 pub(super) async fn start(
@@ -33,6 +34,10 @@ pub(super) async fn start(
     })?;
     let credential = context.store.credential(new).await?.ok_or(StoreError::Missing("the new token"))?;
     context.credentials.add(token.hash(), &credential);
+    // Every server must accept the token before any agent is offered it.
+    let peers = &context.server.handler().peers;
+    peers.publish(Notice::Tokens);
+    peers.settle().await;
     context.configs.reload(&context.server, change).await?;
     let rotation = list(context).await?.into_iter().find(|one| one.new_token == new.to_string());
     Ok(RotatedToken {

@@ -58,9 +58,19 @@ impl Credentials {
         });
         self.by_hash.rcu(|old| {
             let mut new = HashMap::clone(old);
-            new.insert(hash, entry.clone());
+            new.entry(hash).or_insert_with(|| entry.clone());
             new
         });
+    }
+
+    /// Takes over a stored token; whether that revoked it here.
+    pub(super) fn merge(&self, hash: TokenHash, credential: &Credential) -> bool {
+        let known = self.by_hash.load().get(&hash).cloned();
+        let Some(known) = known else {
+            self.add(hash, credential);
+            return false;
+        };
+        credential.revoked_at.is_some() && !known.revoked.swap(true, Ordering::AcqRel)
     }
 
     /// Marks a token as revoked, at once.

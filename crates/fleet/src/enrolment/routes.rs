@@ -8,7 +8,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::{Credential, CredentialId, EnrolmentToken, Role};
-use opamp_server::CloseReason;
 use serde_json::json;
 use server_base::clock;
 use server_base::clock::rfc3339;
@@ -20,6 +19,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::context::Context;
+use crate::peers::Notice;
 
 /// A hundred years: "never" by another name, and sums of moments stay in range.
 const MAX_LIFE: u64 = 100 * 366 * 86_400;
@@ -62,6 +62,7 @@ pub(super) async fn create(
     let new = NewCredential { label, hash, created_at, expires_at };
     let credential = context.store.create_credential(new, entry).await?;
     context.credentials.add(hash, &credential);
+    context.server.handler().peers.publish(Notice::Tokens);
     tracing::info!(token = credential.id.0, user = %caller.name(), "enrolment token {} created",
         credential.id);
     let created = CreatedToken { item: token(credential), token: text.as_str().to_owned() };
@@ -87,24 +88,12 @@ pub(super) async fn revoke(
     }
     context.credentials.revoke(id);
     tracing::info!(token = id.0, user = %caller.name(), "enrolment token {id} revoked");
-    end_sessions(&context, id);
+    super::end_sessions(&context.server, id);
+    context.server.handler().peers.publish(Notice::Tokens);
     if !context.configs.plan().rotations.is_empty() {
         context.configs.reload(&context.server, context.configs.begin_change().await).await?;
     }
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Closes the WebSockets with 1008: all agents of a connection came with the same token. A polling agent has no
-/// connection: its session ends, and its next request is answered with 401 (REVOKE-3).
-fn end_sessions(context: &Context, id: CredentialId) {
-    context.server.agents().for_each(|agent| {
-        if agent.principal().credential.id == id {
-            agent.close(CloseReason::Policy);
-            if agent.transport() == opamp_server::Transport::Http {
-                context.server.end(agent, CloseReason::Policy);
-            }
-        }
-    });
 }
 
 fn token(credential: Credential) -> Token {

@@ -12,8 +12,8 @@ use model::trust::{Denied, Presented};
 use model::{ServerEpoch, SessionEpoch, Transport, UnixMillis};
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{
-    Agent, CloseReason, ConnectRequest, Direction, Disconnect, Handler, Overload, Refusal, Rejection,
-    StatusReport,
+    Agent, CloseReason, ConnectRequest, Direction, Disconnect, Forwarding, Handler, Overload, Peer, Refusal,
+    Rejection, StatusReport,
 };
 use server_base::clock;
 use server_base::events::Hub;
@@ -30,6 +30,7 @@ use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};
 use crate::enrolment::credentials::{Credentials, Entry};
 use crate::metrics::Counters;
+use crate::peers::{Notice, Peers, Uid};
 use crate::trust::Trust;
 
 /// When to come back while the store does not take writes (THROTTLE-3; THROTTLE-10 recommends no less).
@@ -76,6 +77,16 @@ impl Census {
         self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, enter).is_ok()
     }
 
+    /// Whether there is a limit.
+    pub(crate) const fn is_limited(&self) -> bool {
+        self.max.is_some()
+    }
+
+    /// Takes the stored count, which includes what other servers enrolled.
+    pub(crate) fn set(&self, known: u64) {
+        self.known.store(known, Ordering::Relaxed);
+    }
+
     /// Agents were forgotten, or turned out to be known already.
     pub(crate) fn leave(&self, count: u64) {
         let leave = |known: u64| Some(known.saturating_sub(count));
@@ -101,6 +112,8 @@ pub(crate) struct Endpoint {
     pub(crate) components: Components,
     pub(crate) custom_messages: CustomMessages,
     pub(crate) restart_begun: tokio::sync::Notify,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) cursor: crate::cluster::invalidation::Cursor,
 }
 
 impl Handler for Endpoint {
@@ -167,7 +180,10 @@ impl Handler for Endpoint {
     }
 
     fn renamed(&self, admission: &Admission, old: InstanceUid, new: InstanceUid) {
-        self.trust.renamed(admission.presented, old, new);
+        if matches!(admission.presented, Presented::Own { owner, .. } if owner == old) {
+            self.trust.allow_rename(old, new);
+            self.peers.publish(Notice::Renamed(Uid(old), Uid(new)));
+        }
     }
 
     fn disconnected(&self, agent: &Arc<LiveAgent>, why: Disconnect) {
@@ -188,6 +204,10 @@ impl Handler for Endpoint {
         if self.watched.anybody() {
             self.watched.passed(agent.instance_uid(), clock::now(), direction, message);
         }
+    }
+
+    fn forward(&self, request: &http::request::Parts, peer: &Peer, message: &Bytes) -> Option<Forwarding> {
+        super::polls::forward(&self.peers.cluster, request, peer, message)
     }
 
     fn overload(&self) -> Option<Overload> {

@@ -117,6 +117,15 @@ impl WriteBehind {
         for uid in &report.unknown {
             self.let_enrol_again(*uid);
         }
+        // The agent has a later session on another server. If it is here after all, it is admitted again.
+        for (uid, epoch) in &report.superseded {
+            if let Some(agent) =
+                self.server.agents().get(*uid).filter(|it| it.data().session() == epoch.session)
+            {
+                agent.close(CloseReason::GoingAway);
+                self.server.end(&agent, CloseReason::GoingAway);
+            }
+        }
     }
 
     /// The row is gone: the agent was forgotten while it was coming back.

@@ -19,9 +19,11 @@ use store::{AuditEntry, StoreError};
 use super::issuer::IssueError;
 use super::sessions::disconnect;
 use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{Notice, Uid};
 
 /// Agents per transaction.
 const CHUNK: usize = 500;
+pub(super) const CSR_REJECTED: &str = "the CSR was rejected by an operator";
 
 /// A decision about agents.
 #[derive(Debug, Clone)]
@@ -80,24 +82,31 @@ pub(super) async fn decide(
         trust.generation.fetch_add(1, Ordering::SeqCst);
         results.iter().for_each(|(record, effect)| notify(&server, record, *effect));
         let changed: HashSet<_> = results.iter().map(|(record, _)| record.uid).collect();
-        if matches!(decision.action, Action::Revoke | Action::Reset) {
-            // A renamed agent may still be connected with one of these agents' credentials.
-            server.agents().for_each(|agent| {
-                if matches!(agent.principal().presented, Presented::Own { owner, .. } if changed.contains(&owner)) {
-                    disconnect(&server, agent);
-                }
-            });
+        let revokes = matches!(decision.action, Action::Revoke | Action::Reset);
+        if revokes {
+            disconnect_holders(&server, &changed);
         }
+        let agents = results.iter().map(|(record, effect)| (Uid(record.uid), effect.refuses_csr)).collect();
+        server.handler().peers.publish(Notice::Decision { agents, revokes });
         server.handler().hub.changed(changed);
     }
     Ok(outcome)
+}
+
+/// A renamed agent may still be connected with the credential of one of these agents.
+pub(super) fn disconnect_holders(server: &Server<Endpoint>, owners: &HashSet<InstanceUid>) {
+    server.agents().for_each(|agent| {
+        if matches!(agent.principal().presented, Presented::Own { owner, .. } if owners.contains(&owner)) {
+            disconnect(server, agent);
+        }
+    });
 }
 
 fn notify(server: &Server<Endpoint>, record: &Record, effect: Effect) {
     let trust = &server.handler().trust;
     let Some(agent) = server.agents().get(record.uid) else { return };
     if effect.refuses_csr {
-        agent.send_error("the CSR was rejected by an operator".to_owned());
+        agent.send_error(CSR_REJECTED.to_owned());
     } else {
         trust.enforce(server, &agent, record);
     }
@@ -161,8 +170,13 @@ pub(super) async fn retire_ca(
 
 async fn recheck_all(server: &Server<Endpoint>) -> Result<(), StoreError> {
     let trust = &server.handler().trust;
-    trust.reload().await?;
-    let now = clock::now();
-    server.agents().for_each(|agent| trust.queue.push(agent.instance_uid(), now, None));
+    server.handler().peers.publish(Notice::TrustSettings);
+    trust.install(super::Settings::load(&trust.store, &trust.sealer).await?);
+    recheck_sessions(server);
     Ok(())
+}
+
+pub(super) fn recheck_sessions(server: &Server<Endpoint>) {
+    let (trust, now) = (&server.handler().trust, clock::now());
+    server.agents().for_each(|agent| trust.queue.push(agent.instance_uid(), now, None));
 }

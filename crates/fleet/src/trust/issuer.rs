@@ -62,6 +62,10 @@ impl Issuer {
         self.signer.as_ref().map(|(ca, _)| ca.id)
     }
 
+    pub(super) fn has_same_cas(&self, other: &Self) -> bool {
+        self.certificates == other.certificates
+    }
+
     /// Stores a successor to the current CA.
     pub(super) async fn create_ca(&self, store: &Store, entry: AuditEntry) -> Result<(), IssueError> {
         let id = self.current_ca().unwrap_or(0) + 1;

@@ -137,12 +137,10 @@ impl Trust {
     }
 
     /// Lets the credential of `old` introduce `new` (CSR-24).
-    pub(crate) fn renamed(&self, presented: Presented, old: InstanceUid, new: InstanceUid) {
-        if matches!(presented, Presented::Own { owner, .. } if owner == old) {
-            let mut renames = lock(&self.renames);
-            renames.truncate(MAX_RENAMES - 1);
-            renames.push_front((old, new));
-        }
+    pub(crate) fn allow_rename(&self, old: InstanceUid, new: InstanceUid) {
+        let mut renames = lock(&self.renames);
+        renames.truncate(MAX_RENAMES - 1);
+        renames.push_front((old, new));
     }
 
     fn grant(&self, agent: &LiveAgent, record: &Record) {

@@ -49,6 +49,8 @@ pub(crate) async fn run(server: Server<Endpoint>) {
                 error = &error as &dyn std::error::Error,
                 "cannot update agent credentials; retrying"
             );
+            // Another server may have created the same CA first.
+            let _ = super::remote::reload_settings(&server).await;
             due.into_iter().for_each(|(uid, csr)| trust.queue.push(uid, now, csr));
             tokio::time::sleep(RETRY).await;
         }

@@ -19,7 +19,7 @@ const LOSS_MARGIN: f64 = 0.1;
 const SILENCE_MARGIN: Duration = Duration::from_secs(15);
 
 /// What an agent's receivers and exporters counted between two reports.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Sample {
     /// The start of the interval, on the server's clock.
     pub from: UnixMillis,

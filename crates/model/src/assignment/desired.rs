@@ -3,7 +3,7 @@
 use super::{Assignment, AssignmentId, AssignmentState, Given, RevisionId};
 
 /// Who decided.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum By {
     /// An operator, for this agent alone.
     Override,
@@ -12,7 +12,7 @@ pub enum By {
 }
 
 /// What an agent is to run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Desired {
     /// Nobody says: it runs on with what it has.
     Unmanaged,

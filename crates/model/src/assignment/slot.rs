@@ -14,7 +14,7 @@ pub const PACKAGE_PREFIX: &str = "package/";
 pub const CONNECTION_PREFIX: &str = "connection/";
 
 /// A part of an agent that holds one revision at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Slot {
     /// The remote configuration.
     Config,

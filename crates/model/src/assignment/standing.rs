@@ -11,7 +11,7 @@ use super::{AssignmentId, RevisionId};
 use crate::remote_config::RemoteConfigStatus;
 
 /// What is known of an agent's configuration, in one word.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum ConfigState {
     /// Nothing is assigned to it.
     Unmanaged,
@@ -68,7 +68,7 @@ impl ConfigState {
 }
 
 /// What was decided about an agent's configuration when it was heard last.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Place {
     /// How far it is.
     pub state: ConfigState,
@@ -123,7 +123,7 @@ pub struct Held<'a> {
 }
 
 /// How far one agent is with one revision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Standing {
     /// It runs it, or cannot say and was offered it.
     Applied,

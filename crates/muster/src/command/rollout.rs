@@ -4,8 +4,8 @@ pub(super) mod stages;
 
 use std::time::Duration;
 
+use api::Client;
 use api::assignments::{Assignment, AssignmentStatus, Pause, Progress};
-use api::{Client, ClientError};
 use tokio::time::Instant;
 
 use super::progress::Shown;
@@ -128,7 +128,7 @@ async fn until_over(
                 shown.show(&line(&one));
             }
             // A server that is being restarted comes back, and the rollout with it.
-            Err(error @ ClientError::Unreachable { .. }) => shown.away(&error.to_string()),
+            Err(error) if error.is_outage() => shown.away(&error.to_string()),
             Err(error) => return Err(error.into()),
         }
     }
@@ -167,7 +167,7 @@ pub(super) async fn until_gone(client: &Client, id: &str, limit: Duration) -> Re
     loop {
         match client.assignment(id).await {
             Err(error) if error.status() == Some(404) => return Ok(()),
-            Err(error @ ClientError::Unreachable { .. }) => shown.away(&error.to_string()),
+            Err(error) if error.is_outage() => shown.away(&error.to_string()),
             Err(error) => return Err(error.into()),
             Ok(answer) => {
                 let left = answer.value.progress.matched;

@@ -130,6 +130,13 @@ impl Hub {
         }
     }
 
+    /// Notes that more agents changed than can be named.
+    pub fn all_changed(&self) {
+        if let Some(mut pending) = self.pending_if_heard() {
+            pending.overflow = true;
+        }
+    }
+
     /// Notes that assignments changed.
     pub fn assignments_changed(&self, ids: impl IntoIterator<Item = AssignmentId>) {
         if let Some(mut pending) = self.pending_if_heard() {

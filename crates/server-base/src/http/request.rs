@@ -21,6 +21,10 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Client {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        // Another server forwarded the request and has already resolved its client.
+        if let Some(client) = parts.extensions.get::<Self>() {
+            return Ok(*client);
+        }
         let context = state.as_ref();
         let peer = parts.extensions.get::<ConnectInfo<PeerAddress>>().map(|info| info.0.0);
         let peer = peer.unwrap_or_else(|| ([0, 0, 0, 0], 0).into());

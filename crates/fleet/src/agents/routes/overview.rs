@@ -5,7 +5,6 @@ use api::overview::{Failure, Overview, VersionCount};
 use axum::Json;
 use axum::extract::State;
 use model::AssignmentState;
-use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::context::About;
 use server_base::http::problem::ApiError;
@@ -45,7 +44,7 @@ pub(super) async fn show(State(context): State<Context>, _: Caller) -> Result<Js
         config,
         rollouts: rollouts?,
         versions: versions.into_iter().map(version_count).collect(),
-        failures: context.configs.failures.groups(clock::now(), 10).into_iter().map(failure).collect(),
+        failures: context.configs.failure_groups().into_iter().map(failure).collect(),
     }))
 }
 

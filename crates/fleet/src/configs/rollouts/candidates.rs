@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use model::assignment::{Desired, Standing};
-use model::{Assignment, AssignmentId, ConfigState, RevisionId, Slot};
+use model::{Assignment, AssignmentId, ConfigState, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
-use super::super::offers::Tracked;
+use super::super::observed::Observed;
 use super::super::{Configs, Plan};
 use super::Rollouts;
-use crate::opamp::LiveAgent;
 
 /// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
@@ -44,38 +43,29 @@ impl Rollouts {
     /// The connected agents that the rollout could release, in an order that spreads a batch over the fleet.
     pub(super) async fn candidates(
         &self,
-        id: AssignmentId,
-        slot: Slot,
+        assignment: &Assignment,
         target: RevisionId,
     ) -> Vec<(InstanceUid, bool)> {
-        let (server, configs) = (self.server.clone(), self.configs.clone());
+        let (server, configs, assignment) = (self.server.clone(), self.configs.clone(), assignment.clone());
         let look = move || {
-            let mut found = Vec::new();
-            server.agents().for_each(|agent| {
-                if let Some(is_well) =
-                    configs.tracked(agent, slot).and_then(|tracked| is_candidate(agent, &tracked, id, target))
-                {
-                    found.push((spread(agent.instance_uid(), id), agent.instance_uid(), is_well));
-                }
+            let (id, mut found) = (assignment.id, Vec::new());
+            configs.observe_all(&server, &assignment, |uid, agent| {
+                found.extend(is_candidate(agent, id, target).map(|is_well| (spread(uid, id), uid, is_well)));
             });
             found.sort_unstable();
+            found.dedup_by_key(|(_, uid, _)| *uid);
             found.into_iter().map(|(_, uid, is_well)| (uid, is_well)).collect()
         };
         tokio::task::spawn_blocking(look).await.unwrap_or_default()
     }
 
     /// Ends the clearing of an assignment once everybody who had something from it gave it back.
-    pub(super) async fn clear(&self, id: AssignmentId, slot: Slot) -> Result<(), StoreError> {
-        let mut open = false;
-        self.server.agents().for_each(|agent| {
-            let desired = self.configs.tracked(agent, slot).map(|tracked| tracked.desired);
-            if desired == Some(Desired::Clear(id)) {
-                let standing = self.configs.standing(agent, slot);
-                open |= !matches!(
-                    standing,
-                    Some((Standing::Applied | Standing::Failed | Standing::Unanswered, _))
-                );
-            }
+    pub(super) async fn clear(&self, assignment: &Assignment) -> Result<(), StoreError> {
+        let (id, mut open) = (assignment.id, false);
+        self.configs.observe_all(&self.server, assignment, |_, agent| {
+            let answered =
+                matches!(agent.standing(), Some(Standing::Applied | Standing::Failed | Standing::Unanswered));
+            open |= !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
         });
         let away = self.store.assignment_counts().await?;
         // Who never had anything from it has nothing to give back.
@@ -105,12 +95,12 @@ impl Rollouts {
 
 /// Whether a rollout could release an agent: it is this assignment's, takes configurations, is heard, and is to run
 /// something else so far. The value: whether it is well.
-fn is_candidate(agent: &LiveAgent, tracked: &Tracked, id: AssignmentId, target: RevisionId) -> Option<bool> {
-    let data = agent.data();
+fn is_candidate(agent: &Observed, id: AssignmentId, target: RevisionId) -> Option<bool> {
+    let tracked = agent.tracked.as_ref()?;
     let desired = tracked.desired;
     let is_its = desired.assignment() == Some(id) && desired.revision() != Some(target);
     let takes = tracked.is_capable();
-    (is_its && takes && !data.is_silent()).then(|| data.health() != Some(false))
+    (is_its && takes && !agent.silent).then_some(agent.healthy != Some(false))
 }
 
 /// A number that has nothing to do with where and when an agent was made.

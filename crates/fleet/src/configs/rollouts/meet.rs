@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use model::assignment::{Desired, Rollout, Standing};
 use model::{Assignment, AssignmentId, AssignmentState, ConfigState, Grant, RevisionId, UnixMillis};
 use opamp_proto::InstanceUid;
+use server_base::clock;
 use store::StoreError;
 
 use super::super::Plan;
-use super::super::live::{at_once, live};
+use super::super::live::at_once;
 use super::{Rollouts, is_assumed};
 
 impl Rollouts {
@@ -17,19 +18,27 @@ impl Rollouts {
         // In the middle of a change no agent has the new revision yet, and a rollout to all at once would end unwatched.
         let configs = self.configs.clone();
         let _changing = configs.changing.lock().await;
-        let plan = self.configs.plan();
+        let (plan, synced) = (self.configs.plan(), configs.sync().await);
+        self.synced = synced.is_complete.then(|| plan.clone());
+        if synced.members_changed {
+            self.started = clock::now();
+        }
         self.running.retain(|id, ((target, started), _)| {
             plan.assignment(*id).is_some_and(|one| {
                 (one.state, one.target, one.rollout_started)
                     == (AssignmentState::Rolling, Some(*target), *started)
             })
         });
+        let mut result = Ok(());
         for assignment in plan.assignments() {
             if let (AssignmentState::Rolling, Some(target)) = (assignment.state, assignment.target) {
-                self.meet(&plan, assignment.id, target).await?;
+                result = result.and(self.meet(&plan, assignment.id, target).await);
             }
         }
-        Ok(())
+        for (uid, slot, news) in synced.news {
+            self.hear(&plan, (uid, slot), &news);
+        }
+        result
     }
 
     /// Makes the machine of a rollout that was begun, perhaps by an earlier start of this server. Who had applied it
@@ -43,11 +52,9 @@ impl Rollouts {
         };
         let mut fresh = Vec::new();
         if !known && assignment.settled == Some(target) {
-            let all = live(&self.server);
-            let released = all.iter().filter_map(|agent| {
-                Some((agent.instance_uid(), at_once(&self.configs, agent, assignment, target)?))
+            self.configs.observe_all(&self.server, assignment, |uid, observed| {
+                fresh.extend(at_once(observed, assignment, target).map(|grant| (uid, grant)));
             });
-            fresh.extend(released);
         }
         for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.is_for(target)) {
             match rollout.has(uid) {
@@ -69,11 +76,11 @@ impl Rollouts {
             if place.is_some_and(|place| matches!(place.state, ConfigState::InSync | ConfigState::Drifted)) {
                 rollout.hear(uid, Standing::Applied, None);
             }
-            if let Some(agent) = self.server.agents().get(uid)
-                && let Some(tracked) = self.configs.tracked(&agent, assignment.slot)
+            if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)
+                && let Some(tracked) = observed.tracked
                 && let Some(standing) = tracked.standing
             {
-                rollout.hear(uid, standing, agent.data().health());
+                rollout.hear(uid, standing, observed.healthy);
                 rollout.assume(uid, is_assumed(standing, &tracked.place));
             }
         }
@@ -84,8 +91,7 @@ impl Rollouts {
 
     /// Whether another assignment or an override has taken an agent since it was released.
     fn is_elsewhere(&self, uid: InstanceUid, assignment: &Assignment) -> bool {
-        let tracked =
-            self.server.agents().get(uid).and_then(|agent| self.configs.tracked(&agent, assignment.slot));
+        let tracked = self.configs.observe(&self.server, assignment, uid, false).and_then(|one| one.tracked);
         tracked.is_some_and(|one| {
             one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id)
         })

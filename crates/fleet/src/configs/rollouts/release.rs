@@ -2,16 +2,21 @@
 
 use std::collections::HashMap;
 
+use model::assignment::delivery::Baseline;
 use model::assignment::{ApprovalState, Desired, Fault, FaultKind, Given, Standing};
-use model::{Assignment, AssignmentState, Grant, RevisionId, Selector, Slot, UnixMillis};
+use model::{Assignment, AssignmentId, AssignmentState, Grant, RevisionId, Selector, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use serde::{Deserialize, Serialize};
+use server_base::clock;
 use store::{AssignmentChange, StoreError};
 
-use super::super::Plan;
 use super::super::offers::installed_package;
 use super::super::placed::Placed;
+use super::super::{Configs, Plan};
 use super::Rollouts;
-use crate::opamp::LiveAgent;
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{Uid, route, wrap};
 
 /// How many different configuration hashes one stage looks up.
 const MAX_LOOKUPS: usize = 256;
@@ -19,8 +24,19 @@ const MAX_LOOKUPS: usize = 256;
 /// An agent that can be released, and whether it is healthy.
 type Candidate = (InstanceUid, bool);
 
+/// Asks a server about those of these agents that it holds, before they are released.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Prepare {
+    assignment: AssignmentId,
+    agents: Vec<Uid>,
+}
+
+/// An agent, what a rollback would return it to, and what it delivers.
+pub(crate) type Prepared = (Uid, Given, Option<Baseline>);
+
 impl Rollouts {
-    /// The change that releases the first `count` candidates, or the canaries if they are next.
+    /// The change that releases the first `count` candidates, or the canaries if they are next. `None` if another
+    /// server did not answer.
     pub(super) async fn release(
         &self,
         plan: &Plan,
@@ -28,30 +44,56 @@ impl Rollouts {
         mut candidates: Vec<Candidate>,
         count: u64,
         now: UnixMillis,
-    ) -> Result<AssignmentChange, StoreError> {
-        match canary(assignment) {
-            Some(selector) => candidates.retain(|(uid, _)| {
-                let agent = self.server.agents().get(*uid);
-                agent.is_some_and(|agent| plan.matches(&selector, *uid, &attributes(&agent)))
-            }),
-            None => candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX)),
+    ) -> Result<Option<AssignmentChange>, StoreError> {
+        let is_canary = canary(assignment).is_some();
+        if !is_canary {
+            candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX));
         }
+        let request =
+            Prepare { assignment: assignment.id, agents: wrap(candidates.iter().map(|(uid, _)| *uid)) };
+        let Ok(remote) = self.configs.peers.ask_all::<Vec<Prepared>>(route::PREPARE, &request).await else {
+            return Ok(None);
+        };
+        let all = remote.into_iter().flatten().chain(self.configs.prepare(&self.server, &request).await?);
+        let prepared: HashMap<_, _> =
+            all.map(|(uid, previous, baseline)| (uid.0, (previous, baseline))).collect();
+        candidates.retain(|(uid, _)| !is_canary || prepared.contains_key(uid));
         if candidates.is_empty() {
-            return Ok(no_canary(assignment, now));
+            return Ok(Some(no_canary(assignment, now)));
         }
-        let (batch, mut by_hash) = (assignment.batches + 1, HashMap::new());
-        let mut grant = Vec::with_capacity(candidates.len());
-        for (uid, was_healthy) in candidates {
-            let previous = match self.server.agents().get(uid) {
-                Some(agent) => self.previous(plan, assignment, &agent, &mut by_hash).await?,
-                None => plan.grant(assignment.id, uid).map_or(Given::Unknown, Grant::given),
-            };
-            let baseline = self.configs.telemetry.baseline(uid, now);
-            grant.push((uid, Grant { previous, baseline, ..Grant::new(target, batch, was_healthy, now) }));
-        }
+        let batch = assignment.batches + 1;
+        let grant = |(uid, was_healthy)| {
+            let (previous, baseline) = prepared.get(&uid).copied().unwrap_or_else(|| {
+                let previous = plan.grant(assignment.id, uid).map_or(Given::Unknown, Grant::given);
+                (previous, self.configs.telemetry.baseline(uid, now))
+            });
+            (uid, Grant { previous, baseline, ..Grant::new(target, batch, was_healthy, now) })
+        };
+        let grant = candidates.into_iter().map(grant).collect();
         let approval = ApprovalState::NotAsked;
         let assignment = Assignment { batches: batch, approval, updated_at: now, ..assignment.clone() };
-        Ok(AssignmentChange { grant, ..AssignmentChange::of(assignment) })
+        Ok(Some(AssignmentChange { grant, ..AssignmentChange::of(assignment) }))
+    }
+}
+
+impl Configs {
+    /// The requested agents that are on this server; only the canaries, if they are next.
+    pub(crate) async fn prepare(
+        &self,
+        server: &Server<Endpoint>,
+        request: &Prepare,
+    ) -> Result<Vec<Prepared>, StoreError> {
+        let (plan, now) = (self.plan(), clock::now());
+        let assignment = plan.assignment(request.assignment).ok_or(StoreError::Missing("the assignment"))?;
+        let (selector, mut by_hash, mut prepared) = (canary(assignment), HashMap::new(), Vec::new());
+        for &Uid(uid) in &request.agents {
+            let Some(agent) = server.agents().get(uid) else { continue };
+            if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
+                let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
+                prepared.push((Uid(uid), previous, self.telemetry.baseline(uid, now)));
+            }
+        }
+        Ok(prepared)
     }
 
     /// The last revision that worked for an agent.
@@ -63,7 +105,7 @@ impl Rollouts {
         by_hash: &mut HashMap<Vec<u8>, Given>,
     ) -> Result<Given, StoreError> {
         let (uid, slot) = (agent.instance_uid(), assignment.slot);
-        let Some(tracked) = self.configs.tracked(agent, slot) else { return Ok(Given::Unknown) };
+        let Some(tracked) = self.tracked(agent, slot) else { return Ok(Given::Unknown) };
         if let Some(grant) = plan.grant(assignment.id, uid).filter(|grant| grant.previous != Given::Unknown) {
             let is_harmed = (grant.failure.is_some() && !grant.forgiven)
                 || tracked.standing != Some(Standing::Applied)

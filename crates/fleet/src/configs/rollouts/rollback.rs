@@ -21,9 +21,8 @@ impl Rollouts {
             if grant.previous == Given::Unknown && assignment.settled.is_none() {
                 continue;
             }
-            let agent = self.server.agents().get(uid).filter(|agent| !agent.data().is_silent());
-            let tracked = agent.and_then(|agent| self.configs.tracked(&agent, assignment.slot));
-            match tracked.and_then(|one| one.standing) {
+            let agent = self.configs.observe(&self.server, assignment, uid, false);
+            match agent.filter(|agent| !agent.silent).and_then(|agent| agent.standing()) {
                 Some(Standing::Applied) => back += 1,
                 Some(Standing::Applying | Standing::Waiting) => awaited += 1,
                 Some(Standing::Failed | Standing::Unanswered) => {}
@@ -43,7 +42,7 @@ impl Rollouts {
             return Ok(());
         };
         let is_overdue = now.since(assignment.updated_at.max(self.started)) >= ANSWER_WITHIN;
-        if !is_overdue && self.returned(&plan, assignment, now).1 > 0 {
+        if !is_overdue && (!self.is_synced(assignment) || self.returned(&plan, assignment, now).1 > 0) {
             return Ok(());
         }
         let to = Assignment { state: AssignmentState::RolledBack, updated_at: now, ..assignment.clone() };

@@ -30,10 +30,8 @@ impl Rollouts {
             FaultKind::Left => Some(self.left(assignment, now).await?),
             _ => None,
         };
-        let live = |uid| {
-            let agent = self.server.agents().get(uid)?;
-            self.configs.tracked(&agent, assignment.slot).map(|tracked| tracked.place.reason)
-        };
+        let live =
+            |uid| Some(self.configs.observe(&self.server, assignment, uid, false)?.tracked?.place.reason);
         let said = left.or_else(|| {
             let uid =
                 fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;

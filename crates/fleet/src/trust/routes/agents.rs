@@ -12,6 +12,7 @@ use server_base::http::request::{Body, Parameters, PathPart};
 use store::trust::{TrustFilter, TrustRow};
 
 use super::detached;
+use crate::agents::sessions;
 use crate::context::{Context, instance_uid};
 use crate::targets;
 use crate::trust::changes::{self, Decision};
@@ -40,10 +41,10 @@ pub(super) async fn list(
     let has_more = rows.len() > limit as usize;
     rows.truncate(limit as usize);
     let next_cursor = rows.last().filter(|_| has_more).map(|row| row.record.uid.to_string());
-    Ok(Json(AgentTrustPage {
-        items: rows.into_iter().map(|row| agent(&context, row)).collect(),
-        next_cursor,
-    }))
+    let live = sessions::find(&context.server, rows.iter().map(|row| row.record.uid).collect()).await;
+    let items =
+        rows.into_iter().map(|row| agent(&context, live.contains_key(&row.record.uid), row)).collect();
+    Ok(Json(AgentTrustPage { items, next_cursor }))
 }
 
 /// Shows an agent's approval and credentials.
@@ -55,7 +56,9 @@ pub(super) async fn show(
     _: Caller,
     PathPart(uid): PathPart,
 ) -> Result<Json<AgentTrust>, ApiError> {
-    Ok(Json(agent(&context, targets::known(&context.store, instance_uid(&uid)?).await?)))
+    let row = targets::known(&context.store, instance_uid(&uid)?).await?;
+    let connected = !sessions::find(&context.server, vec![row.record.uid]).await.is_empty();
+    Ok(Json(agent(&context, connected, row)))
 }
 
 /// Approves, rejects, revokes or resets agents, or rotates their credentials. For operators.
@@ -87,7 +90,7 @@ pub(super) async fn decide(
     detached(changes::decide(context.server.clone(), uids, decision)).await.map(Json)
 }
 
-fn agent(context: &Context, row: TrustRow) -> AgentTrust {
+fn agent(context: &Context, connected: bool, row: TrustRow) -> AgentTrust {
     let TrustRow { record, name, host, address } = row;
     let plan = context.configs.plan();
     let known = |text: String| (!text.is_empty()).then(|| plan.secrets.scrubber.attribute(&text));
@@ -96,7 +99,7 @@ fn agent(context: &Context, row: TrustRow) -> AgentTrust {
         name: known(name),
         host: known(host),
         address: known(address),
-        connected: context.server.agents().get(record.uid).is_some(),
+        connected,
         state: record.approval.as_str().to_owned(),
         origin: record.origin.as_str().to_owned(),
         since: rfc3339(record.since),

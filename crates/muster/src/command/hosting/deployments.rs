@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api::Client;
 use api::services::{DeployedService, Deployment};
-use api::{Client, ClientError};
 use tokio::time::Instant;
 
 use super::{or_dash, page, watched};
@@ -164,7 +164,7 @@ pub(super) async fn until_over(
                 shown.show_all(&progress(&one));
             }
             // A server that is being restarted comes back, and the deployment with it.
-            Err(error @ ClientError::Unreachable { .. }) => shown.away(&error.to_string()),
+            Err(error) if error.is_outage() => shown.away(&error.to_string()),
             Err(error) => return Err(error.into()),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api::Client;
 use api::tasks::{Task, TaskQuery};
-use api::{Client, ClientError};
 
 use super::{or_dash, page};
 use crate::cli::Global;
@@ -106,7 +106,7 @@ pub(super) async fn read_log(
     let (mut offset, mut pending, mut unreachable) = (0, String::new(), false);
     loop {
         let log = match client.task_log(id, offset).await {
-            Err(error @ ClientError::Unreachable { .. }) if follow && offset > 0 => {
+            Err(error) if error.is_outage() && follow && offset > 0 => {
                 if !std::mem::replace(&mut unreachable, true) {
                     output::warning(&format!("{error}; retrying"));
                 }

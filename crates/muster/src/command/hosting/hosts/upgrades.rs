@@ -4,8 +4,8 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
+use api::Client;
 use api::upgrades::{AgentBinary, HostUpgrade, NewHostUpgrade, UpgradedHost};
-use api::{Client, ClientError};
 use sha2::{Digest, Sha256};
 
 use super::{counted, or_dash};
@@ -128,7 +128,7 @@ async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade
         shown.show_all(&current.take(20).map(line).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_millis(500)).await;
         match client.host_upgrade(upgrade.id).await {
-            Err(error @ ClientError::Unreachable { .. }) => shown.away(&error.to_string()),
+            Err(error) if error.is_outage() => shown.away(&error.to_string()),
             result => upgrade = result?,
         }
     }

@@ -37,7 +37,7 @@ async fn follow<T>(
         tokio::time::sleep(Duration::from_millis(300)).await;
         match fetch().await {
             Ok(fetched) => (current, reachable) = (fetched, true),
-            Err(error @ ClientError::Unreachable { .. }) => {
+            Err(error) if error.is_outage() => {
                 reachable = false;
                 shown.away(&error.to_string());
             }

@@ -1,0 +1,6 @@
+//! The receiving side of [`crate::peers`]: `invalidation` applies other servers' notices, `calls` answers their
+//! questions, and `routes` lists the servers for the API.
+
+pub(crate) mod calls;
+pub(crate) mod invalidation;
+pub(crate) mod routes;

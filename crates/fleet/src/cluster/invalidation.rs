@@ -1,0 +1,135 @@
+//! Keeps this server's caches current. NOTIFY is only a wake-up: the outbox is read from the last applied ID, and it is
+//! also polled. A server can die between a commit and its notice, so a departure reloads everything.
+
+use std::time::Duration;
+
+use model::UnixMillis;
+use opamp_server::Server;
+use server_base::clock;
+use server_base::cluster::View;
+use store::{Store, StoreError};
+
+use crate::opamp::Endpoint;
+use crate::peers::Notice;
+use crate::{enrolment, trust};
+
+const POLL: Duration = Duration::from_millis(500);
+/// How far back a reload looks for trust decisions: a lease's lifetime, and room for clock skew.
+const LOOK_BACK: Duration = Duration::from_secs(300);
+
+/// How far this server has read the outbox.
+#[derive(Debug)]
+pub(crate) struct Cursor(tokio::sync::Mutex<Position>);
+
+#[derive(Debug)]
+struct Position {
+    last: u64,
+    /// When it was last known to be current.
+    at: UnixMillis,
+    /// Whether something may have changed without a notice.
+    is_stale: bool,
+}
+
+impl Cursor {
+    /// The end of the outbox. Take it before loading any state.
+    pub(crate) async fn at_end(store: &Store) -> Result<Self, StoreError> {
+        let last = if store.is_shared() { store.notices_after(None).await?.last } else { 0 };
+        Ok(Self(tokio::sync::Mutex::new(Position { last, at: clock::now(), is_stale: false })))
+    }
+}
+
+/// Applies all notices so far; with `reload`, rereads everything. A cancelled caller does not interrupt it.
+pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<(), StoreError> {
+    let server = server.clone();
+    let work = tokio::spawn(async move {
+        let endpoint = server.handler();
+        let mut position = endpoint.cursor.0.lock().await;
+        position.is_stale |= reload;
+        let (now, read) = (clock::now(), endpoint.store.notices_after(Some(position.last)).await?);
+        let foreign = read.items.iter().filter(|(origin, _)| *origin != endpoint.epoch.0);
+        let parsed: Vec<Option<Notice>> = foreign.map(|(_, text)| serde_json::from_str(text).ok()).collect();
+        // Another version may send a notice that this one does not know.
+        let everything = position.is_stale || read.missed || parsed.contains(&None);
+        let notices = parsed.into_iter().flatten().collect();
+        apply(&server, notices, everything.then(|| position.at.before(LOOK_BACK))).await?;
+        *position = Position { last: read.last, at: now, is_stale: false };
+        Ok(())
+    });
+    work.await.unwrap_or(Err(StoreError::Closed))
+}
+
+/// Every step may be repeated after an error. `reload_since`: everything is reread, with the trust decisions since then.
+async fn apply(
+    server: &Server<Endpoint>,
+    notices: Vec<Notice>,
+    reload_since: Option<UnixMillis>,
+) -> Result<(), StoreError> {
+    let (endpoint, all) = (server.handler(), reload_since.is_some());
+    if all || notices.contains(&Notice::Tokens) {
+        enrolment::reload(server).await?;
+    }
+    if all || notices.contains(&Notice::TrustSettings) {
+        trust::remote::reload_settings(server).await?;
+    }
+    if let Some(since) = reload_since {
+        let changed = endpoint.store.trust_changed_since(since).await?;
+        trust::remote::decided(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
+    }
+    let plan_changed = all || notices.contains(&Notice::Plan);
+    for notice in notices {
+        match notice {
+            Notice::Plan | Notice::Tokens | Notice::TrustSettings => {}
+            Notice::Retry(slot, uids) => {
+                endpoint.configs.clear_failures(server, slot, &Vec::from_iter(uids.iter().map(|uid| uid.0)));
+            }
+            Notice::Rejections(changes) => endpoint.configs.adopt_rejections(changes),
+            Notice::Decision { agents, revokes } => {
+                trust::remote::decided(
+                    server,
+                    agents.into_iter().map(|(uid, csr)| (uid.0, csr)).collect(),
+                    revokes,
+                );
+            }
+            Notice::Renamed(old, new) => endpoint.trust.allow_rename(old.0, new.0),
+        }
+    }
+    if plan_changed {
+        endpoint.configs.reload_plan(server).await?;
+    }
+    Ok(())
+}
+
+/// Whether a change may have been committed without a notice between two views.
+fn may_have_missed(before: &View, now: &View) -> bool {
+    before.recoveries != now.recoveries || before.members.iter().any(|one| now.has_left(one.epoch))
+}
+
+pub(crate) async fn run(server: Server<Endpoint>) {
+    let (store, peers) = (&server.handler().store, &server.handler().peers);
+    let mut views = peers.cluster.watch();
+    let mut before = views.borrow_and_update().clone();
+    let mut failing = false;
+    loop {
+        let doubts = tokio::select! {
+            () = store.notified() => false,
+            () = tokio::time::sleep(POLL) => false,
+            _ = views.changed() => false,
+            () = peers.doubt.notified() => true,
+        };
+        let now = views.borrow_and_update().clone();
+        let missed = may_have_missed(&std::mem::replace(&mut before, now), &before);
+        if doubts {
+            [Notice::Tokens, Notice::TrustSettings, Notice::Plan]
+                .into_iter()
+                .for_each(|it| peers.publish(it));
+        }
+        let result = catch_up(&server, doubts || missed).await;
+        if let (Err(error), false) = (&result, failing) {
+            tracing::warn!(
+                error = error as &dyn std::error::Error,
+                "cannot read changes from other servers; retrying"
+            );
+        }
+        failing = result.is_err();
+    }
+}

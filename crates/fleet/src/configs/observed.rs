@@ -1,0 +1,104 @@
+//! What a rollout sees of a connected agent: read from its session on this server, or from the mirror of another's.
+
+use std::time::Duration;
+
+use model::assignment::Standing;
+use model::assignment::delivery::Sample;
+use model::assignment::rollout::Incarnation;
+use model::{Assignment, Slot, UnixMillis};
+use opamp_proto::{InstanceUid, Part};
+use opamp_server::Server;
+use serde::{Deserialize, Serialize};
+
+use super::Configs;
+use super::offers::Tracked;
+use crate::opamp::{Endpoint, LiveAgent};
+
+/// One agent in one slot.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Observed {
+    pub(super) tracked: Option<Tracked>,
+    pub(super) healthy: Option<bool>,
+    pub(super) silent: bool,
+    /// The usual time between its polls.
+    pub(super) gap: Option<Duration>,
+    started: u64,
+    /// Of two sessions of one agent, the later one counts.
+    pub(super) since: UnixMillis,
+    session: u64,
+    /// Whether its own metrics are collected. `None` if that was not asked, or it has not described itself yet.
+    pub(super) collects: Option<bool>,
+    pub(super) samples: Vec<Sample>,
+    /// Its latest sample; set only in a mirror.
+    pub(super) latest: Option<Sample>,
+}
+
+impl Observed {
+    pub(super) fn standing(&self) -> Option<Standing> {
+        self.tracked.as_ref()?.standing
+    }
+
+    pub(super) const fn incarnation(&self) -> Incarnation {
+        // Session numbers repeat between servers.
+        Incarnation { started: self.started, session: self.session ^ (self.since.0.cast_unsigned() << 20) }
+    }
+}
+
+impl Configs {
+    /// An agent on this server, without its samples. `measured`: whether a telemetry gate looks at it.
+    pub(super) fn observe_local(&self, agent: &LiveAgent, slot: Slot, measured: bool) -> Observed {
+        let data = agent.data();
+        let gap = data.rhythm().gap.usual();
+        // Until a reconnected agent has described itself, it has no assignments.
+        let measured = measured && agent.read(|session| session.part(Part::Description).is_some());
+        Observed {
+            tracked: self.tracked(agent, slot),
+            healthy: data.health(),
+            silent: data.is_silent(),
+            gap,
+            started: data.started(),
+            since: data.since(),
+            session: data.session(),
+            collects: measured.then(|| self.collects_metrics_of(agent)),
+            samples: Vec::new(),
+            latest: None,
+        }
+    }
+
+    /// Adds the samples of an agent on this server, if they are collected.
+    pub(super) fn with_samples(&self, uid: InstanceUid, mut observed: Observed) -> Observed {
+        if observed.collects == Some(true) {
+            observed.samples =
+                self.telemetry.read(uid, |window| window.samples().to_vec()).unwrap_or_default();
+        }
+        observed
+    }
+
+    /// An agent on any server; `None` if it is not connected.
+    pub(super) fn observe(
+        &self,
+        server: &Server<Endpoint>,
+        assignment: &Assignment,
+        uid: InstanceUid,
+        measured: bool,
+    ) -> Option<Observed> {
+        let local = server
+            .agents()
+            .get(uid)
+            .map(|agent| self.with_samples(uid, self.observe_local(&agent, assignment.slot, measured)));
+        local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|one| one.since)
+    }
+
+    /// Visits this server's agents, and the assignment's agents on the others. An agent that has just moved may come twice.
+    pub(super) fn observe_all(
+        &self,
+        server: &Server<Endpoint>,
+        assignment: &Assignment,
+        mut visit: impl FnMut(InstanceUid, &Observed),
+    ) {
+        server.agents().for_each(|agent| {
+            visit(agent.instance_uid(), &self.observe_local(agent, assignment.slot, false))
+        });
+        self.mirror.for_each(assignment.id, visit);
+    }
+}
