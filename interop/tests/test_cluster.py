@@ -16,7 +16,7 @@ import peers
 from high_availability import CLUSTER, Deployment
 from muster import binary
 from simulated import Agent, WebSocketAgent
-from test_rollouts import Operator
+from test_rollouts import Fleet, Operator
 from world import check, equal, starts_first, stays, wait_for
 
 unready = high_availability.missing
@@ -127,7 +127,7 @@ def test_cluster_frozen_leader_writes_nothing_stale_and_rejoins_as_a_follower(wo
             status = link.getresponse().status
             check(status >= 400, f"the resumed leader answered {target} with {status}")
 
-    check(cluster.until_members(cluster.servers) is new, "the resumed server took the lead")
+    check(cluster.until_members(cluster.servers) is new, "the resumed server became the leader")
     check(cluster.members(new)[old.address]["epoch"] > epoch and old.child.alive(), "the resumed server kept its epoch")
     until_connected(old, 3)
     equal([config["name"] for config in old.api("GET", "/api/v1/configs")["items"]], ["edge"], "configurations")
@@ -263,6 +263,13 @@ def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradua
     cluster.until_members([leader, other])
     for server in (leader, other):
         server.child.kill()
+
+
+@starts_first
+def test_cluster_telemetry_gate_sees_collectors_on_followers(world):
+    cluster = Deployment(world)
+    cluster.balance(cluster.without(cluster.until_members(cluster.servers)))
+    Fleet(world, {"OTEL_METRIC_EXPORT_INTERVAL": "1000"}, cluster.front).dead_endpoint_is_rolled_back("--soak 8s")
 
 
 def cluster_port_answers(cluster, certificate):

@@ -76,8 +76,8 @@ class Operator:
 class Fleet(Operator):
     """Two Collectors that deliver to a backend and send their own metrics to a server with TLS."""
 
-    def __init__(self, world: World, env: dict[str, str]) -> None:
-        super().__init__(world, Muster(world, tls=True))
+    def __init__(self, world: World, env: dict[str, str], server: Muster | None = None) -> None:
+        super().__init__(world, server or Muster(world, tls=True))
         self.backend = Backend(world)
         for name in NAMES:
             text = peers.SUPERVISOR.format(
