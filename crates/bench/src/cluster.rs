@@ -16,7 +16,6 @@ use super::limits::Limits;
 use super::postgres::{Postgres, free_address};
 use super::process::{Process, reserve_descriptors};
 use super::server::Server;
-use super::table::number;
 
 /// Connections per process, with room for an uneven spread below a limit of 20,000 open files.
 const PER_PROCESS: usize = 17_000;
@@ -55,7 +54,7 @@ pub(super) fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         .context("too many agents per server; raise --servers")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let limits = runtime.block_on(measure(agents, servers))?;
-    let title = format!("{} agents on {servers} servers", number(agents as f64));
+    let title = format!("{agents} agents on {servers} servers");
     Ok(write!(std::io::stdout(), "{}", limits.table(&title, args.quick))?)
 }
 
@@ -67,7 +66,7 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     let api = Api::log_in(&last.console, password, None).await?;
     let mut limits = Limits::default();
 
-    let (empty, start) = (cluster.sum(Process::resident)?, Instant::now());
+    let start = Instant::now();
     let urls: Vec<_> = cluster.servers.iter().map(|server| server.opamp.clone()).collect();
     for first in (0..agents).step_by(PER_PROCESS) {
         cluster.generators.push(Generator::start(PER_PROCESS.min(agents - first), &urls, &token)?);
@@ -76,14 +75,13 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     cluster.until_stored(&api).await?;
     limits.tell("Enrolment of all agents, s", start.elapsed().as_secs_f64());
     let resident = cluster.sum(Process::resident)?;
-    limits.tell("RSS of a server without agents, MiB", (empty >> 20) as f64 / servers as f64);
-    limits.tell("RSS per connected agent, bytes", resident.saturating_sub(empty) as f64 / agents as f64);
+    limits.tell("Mean RSS of a server, MiB", (resident >> 20) as f64 / servers as f64);
 
     let before = until(&api, "/api/v1/cluster", |_| true).await?;
     let leader = members(&before).find(|one| one["leader"] == true).context("no server leads")?;
     ensure!(
         leader["address"] == cluster.addresses[0][2].to_string(),
-        "the first server lost the lead: {before}"
+        "the first server is not the leader: {before}"
     );
     let start = Instant::now();
     drop(cluster.servers.remove(0));

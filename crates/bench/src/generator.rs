@@ -2,16 +2,16 @@
 //! reconnect with backoff. Several processes are needed because each has a limit of open files.
 
 use std::convert::Infallible;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::agent::Agent;
 use super::load::{CONNECTING, patient};
@@ -22,6 +22,8 @@ use super::target::Target;
 const HEARTBEAT: Duration = Duration::from_secs(30);
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(16);
+/// How long a server that refused a connection is skipped.
+const SKIP: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct GeneratorArgs {
@@ -45,8 +47,15 @@ pub(super) struct Status {
     pub(super) last_error: Option<String>,
 }
 
+/// A server, as a load balancer sees it.
+struct Upstream {
+    target: Target,
+    connections: AtomicUsize,
+    refused_at: Mutex<Option<Instant>>,
+}
+
 struct Fleet {
-    targets: Vec<Target>,
+    upstreams: Vec<Upstream>,
     /// Paces the first connections. Reconnects are not paced.
     joining: Semaphore,
     connected: AtomicUsize,
@@ -70,7 +79,7 @@ impl Generator {
         let latest = status.clone();
         std::thread::spawn(move || {
             for status in lines.map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
-                *latest.lock().unwrap_or_else(PoisonError::into_inner) = status;
+                *lock(&latest) = status;
             }
         });
         Ok(Self { child, status })
@@ -78,7 +87,7 @@ impl Generator {
 
     pub(super) fn status(&mut self) -> anyhow::Result<Status> {
         ensure!(self.child.try_wait()?.is_none(), "a load generator has exited");
-        Ok(self.status.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        Ok(lock(&self.status).clone())
     }
 }
 
@@ -91,9 +100,12 @@ impl Drop for Generator {
 
 pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
     reserve_descriptors(args.agents)?;
-    let targets = args.urls.iter().map(|url| Target::new(url, Some(&args.token), None, false));
+    let upstreams = args.urls.iter().map(|url| {
+        let target = Target::new(url, Some(&args.token), None, false)?;
+        Ok(Upstream { target, connections: AtomicUsize::new(0), refused_at: Mutex::default() })
+    });
     let fleet = Arc::new(Fleet {
-        targets: targets.collect::<anyhow::Result<_>>()?,
+        upstreams: upstreams.collect::<anyhow::Result<_>>()?,
         joining: Semaphore::new(CONNECTING),
         connected: AtomicUsize::new(0),
         sessions: AtomicUsize::new(0),
@@ -108,9 +120,9 @@ pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
             let status = Status {
                 connected: fleet.connected.load(Relaxed),
                 sessions: fleet.sessions.load(Relaxed),
-                last_error: fleet.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+                last_error: lock(&fleet.last_error).clone(),
             };
-            writeln!(std::io::stdout(), "{}", serde_json::to_string(&status)?)?;
+            writeln!(io::stdout(), "{}", serde_json::to_string(&status)?)?;
         }
     })
 }
@@ -120,25 +132,45 @@ impl Fleet {
         let (mut voice, mut backoff) = (Voice::new(&mut random), FIRST_BACKOFF);
         let mut first = self.joining.acquire().await.ok();
         loop {
-            let target = &self.targets[random.usize(..self.targets.len())];
-            let error = match patient(Agent::reconnect(target, &mut voice)).await {
-                Ok(mut agent) => {
-                    drop(first.take());
-                    backoff = FIRST_BACKOFF;
-                    self.sessions.fetch_add(1, Relaxed);
-                    self.connected.fetch_add(1, Relaxed);
-                    let Err(error) = heartbeats(&mut agent, target, HEARTBEAT.mul_f64(random.f64())).await;
-                    self.connected.fetch_sub(1, Relaxed);
-                    voice = agent.into_voice();
-                    error
+            if let Some(upstream) = self.least_connected() {
+                upstream.connections.fetch_add(1, Relaxed);
+                let error = match patient(Agent::reconnect(&upstream.target, &mut voice)).await {
+                    Ok(mut agent) => {
+                        drop(first.take());
+                        backoff = FIRST_BACKOFF;
+                        self.sessions.fetch_add(1, Relaxed);
+                        self.connected.fetch_add(1, Relaxed);
+                        let Err(error) =
+                            heartbeats(&mut agent, &upstream.target, HEARTBEAT.mul_f64(random.f64())).await;
+                        self.connected.fetch_sub(1, Relaxed);
+                        voice = agent.into_voice();
+                        error
+                    }
+                    Err(error) => error,
+                };
+                upstream.connections.fetch_sub(1, Relaxed);
+                *lock(&self.last_error) = Some(format!("{error:#}"));
+                if error
+                    .downcast_ref::<io::Error>()
+                    .is_some_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+                {
+                    *lock(&upstream.refused_at) = Some(Instant::now());
+                    continue;
                 }
-                Err(error) => error,
-            };
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("{error:#}"));
+            }
             sleep(backoff.mul_f64(0.5 + random.f64())).await;
             backoff = MAX_BACKOFF.min(backoff * 2);
         }
     }
+
+    fn least_connected(&self) -> Option<&Upstream> {
+        let is_up = |it: &&Upstream| lock(&it.refused_at).is_none_or(|at| at.elapsed() > SKIP);
+        self.upstreams.iter().filter(is_up).min_by_key(|it| it.connections.load(Relaxed))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn heartbeats(agent: &mut Agent, target: &Target, mut wait: Duration) -> anyhow::Result<Infallible> {

@@ -16,7 +16,6 @@ use super::message::Profile;
 use super::postgres::Postgres;
 use super::process::{Process, reserve_descriptors};
 use super::server::Server;
-use super::table::number;
 use super::target::Target;
 
 const P99_LIMIT_MS: f64 = 300.0;
@@ -83,7 +82,7 @@ pub(super) fn run(args: &ListArgs) -> anyhow::Result<()> {
     for database in &args.database {
         runtime.block_on(measure(*database, agents, &mut limits))?;
     }
-    let title = format!("List of {} stored agents", number(agents.into()));
+    let title = format!("List of {agents} stored agents");
     Ok(write!(std::io::stdout(), "{}", limits.table(&title, args.quick))?)
 }
 

@@ -118,10 +118,12 @@ impl Voice {
         let attributes = &mut description.non_identifying_attributes;
         attributes.retain(|common| own.iter().all(|own| own.key != common.key));
         attributes.extend(own);
-        let report =
+        let mut report =
             AgentToServer { agent_description: Some(description), health: Some(health()), ..self.envelope() };
+        report.capabilities &= !(AgentCapabilities::ReportsEffectiveConfig as u64);
         self.sequence += 1;
-        let goodbye = AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() };
+        let mut goodbye = AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() };
+        goodbye.capabilities = report.capabilities;
         [report.encode_to_vec(), goodbye.encode_to_vec()]
     }
 
