@@ -14,9 +14,6 @@ CREATE FUNCTION json_extract(TEXT, TEXT) RETURNS TEXT LANGUAGE sql IMMUTABLE PAR
 ALTER TABLE attribute_key DROP CONSTRAINT attribute_key_name_key, ADD EXCLUDE USING hash (name WITH =);
 ALTER TABLE component_set DROP CONSTRAINT component_set_hash_key, ADD EXCLUDE USING hash (hash WITH =);
 
--- Any server can sweep blobs, so none can remember their ids between transactions.
-CREATE INDEX blob_by_sha256 ON blob (sha256);
-
 -- Free space in each page lets updates skip the indexes.
 ALTER TABLE agent SET (fillfactor = 85);
 ALTER TABLE agent_report SET (fillfactor = 85);

@@ -6,6 +6,7 @@ mod connect;
 mod dialect;
 mod error;
 mod health;
+mod link;
 mod prefetch;
 pub(crate) mod schema;
 mod session;

@@ -1,7 +1,8 @@
 //! One synchronous interface to SQLite and PostgreSQL, shaped like rusqlite's, whose value types it uses.
 //!
 //! A statement is written once, with `?1` placeholders; `postgres::dialect` lists what is translated. Loops over many
-//! agents avoid a round trip per row with [`Statement::prefetch`] and [`Statement::submit`].
+//! agents avoid a round trip per row with [`Statement::prefetch`], [`Statement::submit`] and
+//! [`Statement::submit_batched`].
 
 mod error;
 mod params;

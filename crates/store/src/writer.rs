@@ -196,7 +196,7 @@ impl Writer<'_> {
             && !group.is_empty()
             && group.iter().all(|job| matches!(job.kind(), Kind::Enrolment(_)));
         self.db.pending.credential_changed();
-        self.db.caches.begin(is_shared);
+        self.db.caches.begin();
         self.db.conn.begin_write()?;
         let outcome = self
             .check_fence()
@@ -291,7 +291,8 @@ impl Writer<'_> {
         self.db.caches = Caches::new();
         self.db.pending = Pending::default();
         self.db.conn.rollback();
-        if !self.db.conn.is_postgres() {
+        // On PostgreSQL, only an imported database can have deferred work.
+        if !self.db.conn.is_postgres() || self.behind.is_some_and(|behind| behind.load(Ordering::Acquire)) {
             self.load_pending();
         }
     }

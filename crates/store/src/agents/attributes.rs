@@ -162,7 +162,7 @@ fn write_chunk(
     if chunk.is_empty() {
         statements.delete_posting.get()?.submit((key, value, number))?;
     } else {
-        statements.update_posting.get()?.submit((key, value, number, chunk.encode()))?;
+        statements.update_posting.get()?.submit_batched((key, value, number, chunk.encode()))?;
     }
     Ok(())
 }

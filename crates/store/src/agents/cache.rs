@@ -11,24 +11,28 @@ const MAX_KEYS: usize = 4096;
 /// Bulky texts remembered, about 60 bytes each.
 const MAX_BLOBS: usize = 8192;
 
+/// The setting that counts the sweeps that removed something. It tells other servers that their blob ids are stale.
+const SWEEPS: &str = "blob_sweeps";
+
 pub(crate) struct Caches {
     keys: HashMap<String, i64>,
     blobs: HashMap<[u8; 32], i64>,
     /// The highest agent id, once this transaction has read it.
     last_agent: Option<i64>,
+    /// The same for blobs.
+    last_blob: Option<i64>,
+    /// The value of [`SWEEPS`] for which `blobs` holds.
+    sweeps: Option<String>,
 }
 
 impl Caches {
     pub(crate) fn new() -> Self {
-        Self { keys: HashMap::new(), blobs: HashMap::new(), last_agent: None }
+        Self { keys: HashMap::new(), blobs: HashMap::new(), last_agent: None, last_blob: None, sweeps: None }
     }
 
     /// Forgets what another process can have changed since the last transaction. Keys are never deleted.
-    pub(crate) fn begin(&mut self, is_shared: bool) {
-        self.last_agent = None;
-        if is_shared {
-            self.forget_blobs();
-        }
+    pub(crate) fn begin(&mut self) {
+        (self.last_agent, self.last_blob) = (None, None);
     }
 
     /// The id for a new agent. Unlike a sequence, this costs no round trip per agent and keeps the ids dense.
@@ -70,23 +74,13 @@ impl Caches {
         hash: [u8; 32],
         content: &[u8],
     ) -> Result<i64, StoreError> {
+        let last = self.check_blobs(conn)?;
         if let Some(id) = self.blobs.get(&hash) {
             return Ok(*id);
         }
-        let id = match conn {
-            Connection::Sqlite(sqlite) => {
-                conn.execute("INSERT INTO blob (sha256, content) VALUES (?1, ?2)", (hash, content))?;
-                sqlite.last_insert_rowid()
-            }
-            Connection::Postgres(_) => conn.query_row(
-                "WITH stored AS (SELECT id FROM blob WHERE sha256 = ?1 LIMIT 1),
-                     added AS (INSERT INTO blob (sha256, content) SELECT ?1, ?2 WHERE NOT EXISTS (SELECT FROM stored)
-                               RETURNING id)
-                 SELECT id FROM stored UNION ALL SELECT id FROM added",
-                (hash, content),
-                |row| row.get(0),
-            )?,
-        };
+        let id = *self.last_blob.insert(last + 1);
+        let mut insert = conn.prepare_cached("INSERT INTO blob (id, sha256, content) VALUES (?1, ?2, ?3)")?;
+        insert.submit_batched((id, hash, content))?;
         if self.blobs.len() >= MAX_BLOBS {
             self.blobs.clear();
         }
@@ -94,8 +88,29 @@ impl Caches {
         Ok(id)
     }
 
-    /// Forgets texts that a sweep may have removed.
-    pub(super) fn forget_blobs(&mut self) {
-        self.blobs.clear();
+    /// The highest blob id. The first call in a transaction also forgets texts that a sweep may have removed.
+    fn check_blobs(&mut self, conn: &Connection) -> Result<i64, StoreError> {
+        if let Some(last) = self.last_blob {
+            return Ok(last);
+        }
+        let sql =
+            "SELECT (SELECT coalesce(max(id), 0) FROM blob), (SELECT value FROM setting WHERE name = ?1)";
+        let (last, sweeps) = conn.query_row(sql, [SWEEPS], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        if self.sweeps != sweeps {
+            self.sweeps = sweeps;
+            self.blobs.clear();
+        }
+        Ok(*self.last_blob.insert(last))
+    }
+
+    /// Makes every server forget the texts that it remembers.
+    pub(super) fn swept(&mut self, conn: &Connection) -> Result<(), StoreError> {
+        self.last_blob = None;
+        conn.execute(
+            "INSERT INTO setting (name, value) VALUES (?1, '1')
+             ON CONFLICT (name) DO UPDATE SET value = CAST(CAST(setting.value AS BIGINT) + 1 AS TEXT)",
+            [SWEEPS],
+        )?;
+        Ok(())
     }
 }

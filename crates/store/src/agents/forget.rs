@@ -66,7 +66,9 @@ impl Store {
     pub async fn sweep_blobs(&self, limit: u32) -> Result<usize, StoreError> {
         self.write(Durability::Behind, limit as usize, move |db| {
             let removed = sweep(db.conn, limit)?;
-            db.caches.forget_blobs();
+            if removed > 0 {
+                db.caches.swept(db.conn)?;
+            }
             Ok(removed)
         })
         .await

@@ -182,15 +182,15 @@ pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Resul
     match old {
         None => {
             let insert = db.statements.insert_place.get()?;
-            insert.submit((id, state, assignment, revision, reason))?;
+            insert.submit_batched((id, state, assignment, revision, reason))?;
         }
         Some(old) if old == *new => {}
         Some(old) if old.revision == new.revision => {
-            db.statements.update_place_state.get()?.submit((id, state, assignment, reason))?;
+            db.statements.update_place_state.get()?.submit_batched((id, state, assignment, reason))?;
         }
         Some(_) => {
             let update = db.statements.update_place.get()?;
-            update.submit((id, state, assignment, revision, reason))?;
+            update.submit_batched((id, state, assignment, revision, reason))?;
         }
     }
     Ok(())

@@ -51,7 +51,7 @@ pub(super) fn insert(db: &mut Db<'_>, id: i64, parts: &AgentParts) -> Result<(),
         columns[part as usize] = column(db, part, bytes)?;
     }
     let [a, b, c, d, e, f, g, h] = columns;
-    db.statements.insert_report.get()?.submit(params![id, a, b, c, d, e, f, g, h])?;
+    db.statements.insert_report.get()?.submit_batched(params![id, a, b, c, d, e, f, g, h])?;
     Ok(())
 }
 
@@ -88,7 +88,7 @@ fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
     let select = db.statements.select_part[part as usize].get()?;
     let differs = select.query_row([id], |row| Ok(row.get_ref(0)?.as_blob_or_null()? != new)).optional()?;
     if differs == Some(true) {
-        db.statements.update_part[part as usize].get()?.submit((id, new))?;
+        db.statements.update_part[part as usize].get()?.submit_batched((id, new))?;
     }
     Ok(differs == Some(true))
 }
@@ -142,9 +142,9 @@ fn update_bulky(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<boo
         }
     }
     let blob = db.caches.blob_id(db.conn, new_hash, new)?;
-    db.statements.update_part[part as usize].get()?.submit((id, blob))?;
+    db.statements.update_part[part as usize].get()?.submit_batched((id, blob))?;
     if let Some(old) = old {
-        db.statements.mark_unused.get()?.submit([old])?;
+        db.statements.mark_unused.get()?.submit_batched([old])?;
     }
     Ok(true)
 }

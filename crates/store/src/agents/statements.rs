@@ -206,7 +206,7 @@ impl Statements<'_> {
         facts: &AgentFacts,
     ) -> Result<(), StoreError> {
         self.binding.get()?.invalidate([uid.as_bytes()])?;
-        self.insert_agent.get()?.submit(params![
+        self.insert_agent.get()?.submit_batched(params![
             uid.as_bytes(),
             credential.0,
             now.0,
@@ -238,7 +238,7 @@ impl Statements<'_> {
     }
 
     pub(super) fn update_hot(&mut self, id: i64, hot: &Hot) -> Result<(), StoreError> {
-        self.update_hot.get()?.submit(params![
+        self.update_hot.get()?.submit_batched(params![
             id,
             signed(hot.epoch.server.0),
             signed(hot.epoch.session),
@@ -261,7 +261,16 @@ impl Statements<'_> {
 
     pub(super) fn update_facts(&mut self, id: i64, facts: &AgentFacts) -> Result<(), StoreError> {
         let AgentFacts { name, namespace, version, instance_id, host, host_id, os } = facts;
-        self.update_facts.get()?.submit((id, name, namespace, version, instance_id, host, host_id, os))?;
+        self.update_facts.get()?.submit_batched((
+            id,
+            name,
+            namespace,
+            version,
+            instance_id,
+            host,
+            host_id,
+            os,
+        ))?;
         Ok(())
     }
 }

@@ -73,7 +73,7 @@ pub(super) fn write(
         "INSERT INTO assignment_grant ({COLUMNS}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)"
     ))?;
     for (uid, to) in &change.grant {
-        insert.submit((
+        insert.submit_batched((
             id,
             uid.as_bytes(),
             to.revision.0,

@@ -40,7 +40,7 @@ impl Store {
                 db.conn.prepare_cached("INSERT INTO notice (id, origin, payload) VALUES (?1, ?2, ?3)")?;
             for payload in &payloads {
                 id += 1;
-                insert.submit((id, signed(db.epoch), payload))?;
+                insert.submit_batched((id, signed(db.epoch), payload))?;
             }
             db.conn.prepare_cached("DELETE FROM notice WHERE id <= ?1")?.submit([id - KEPT])?;
             if db.conn.is_postgres() {

@@ -44,10 +44,12 @@ impl Role {
 
     fn settings(&self) -> String {
         let own = match self {
-            // A frozen server must not keep the write lock. Plans made while a table was small must still use its
-            // indexes when it has grown.
+            // A frozen server must not keep the write lock. The other settings make batches look up each row by index,
+            // also while a table is small.
             Self::Write(epoch) => format!(
                 "SET idle_in_transaction_session_timeout = '4s'; SET lock_timeout = '10s'; SET enable_seqscan = off;
+                 SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_material = off;
+                 SET random_page_cost = 0.1; SET plan_cache_mode = force_generic_plan;
                  SET application_name = '{}'",
                 Self::writer_name(*epoch)
             ),

@@ -10,17 +10,24 @@ pub(super) fn statement(sql: &str) -> String {
     replace_placeholders(&sql, "$")
 }
 
-/// One query that runs `sql` for each element of parameter arrays of these types. Its last column is the element's
-/// position, from 1. `OFFSET 0` makes the planner look each element up instead of joining whole tables.
+/// One statement that does what `sql` does for each element of parameter arrays of these types. It takes
+/// `INSERT … VALUES (…)`, `UPDATE … WHERE …` without a subquery in its condition, and `SELECT`. A query gains a last
+/// column: the element's position, from 1.
 pub(super) fn batched(sql: &str, types: &[&str]) -> String {
     let arrays: Vec<_> = (1..).zip(types).map(|(n, name)| format!("CAST(${n} AS {name}[])")).collect();
     let columns: String = (1..=types.len()).map(|n| format!("p{n}, ")).collect();
-    format!(
-        "SELECT found.*, batch.position FROM unnest({}) WITH ORDINALITY batch({columns}position),
-             LATERAL (SELECT * FROM ({}) one OFFSET 0) found",
-        arrays.join(", "),
-        replace_placeholders(sql, "batch.p"),
-    )
+    let from = format!("FROM unnest({}) WITH ORDINALITY batch({columns}position)", arrays.join(", "));
+    let sql = replace_placeholders(sql, "batch.p");
+    if let Some((insert, rest)) = sql.split_once("VALUES (").filter(|_| sql.starts_with("INSERT")) {
+        let (values, conflict) = rest.split_at(rest.find("ON CONFLICT").unwrap_or(rest.len()));
+        let values = values.trim_end().strip_suffix(')').unwrap_or(values);
+        return format!("{insert}SELECT {values} {from} {conflict}");
+    }
+    if let Some((update, condition)) = sql.rsplit_once("WHERE").filter(|_| sql.starts_with("UPDATE")) {
+        return format!("{update}{from} WHERE{condition}");
+    }
+    // OFFSET 0 makes the planner look each element up instead of joining whole tables.
+    format!("SELECT found.*, batch.position {from}, LATERAL (SELECT * FROM ({sql}) one OFFSET 0) found")
 }
 
 fn replace_placeholders(sql: &str, prefix: &str) -> String {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::TryStreamExt;
 use rusqlite::types::Value;
 
-use super::value::{Cell, encode};
-use super::{PostgresError, Session, Table, dialect};
+use super::value::{arrays, encode};
+use super::{PostgresError, Session, Table};
 
 /// Results by statement and key.
 #[derive(Default)]
@@ -37,14 +37,11 @@ impl Session {
             return Ok(());
         }
         let tables = self.run(async |link| {
-            let single = link.prepare(sql).await?;
-            let types: Vec<_> = single.params().iter().map(|ty| ty.name()).collect();
-            let batched = link.prepare(&dialect::batched(sql, &types)).await?;
-            let array = |n| keys.iter().filter_map(|key| key.get(n)).cloned().map(Cell).collect::<Vec<_>>();
-            let arrays: Vec<_> = (0..types.len()).map(array).collect();
-            let mut rows = std::pin::pin!(link.drained().await?.query_raw(&batched, arrays).await?);
+            let batched = link.prepare_batched(sql).await?;
+            let mut rows =
+                std::pin::pin!(link.drained().await?.query_raw(&batched, arrays(keys.clone())).await?);
             let mut tables: Vec<_> = keys.iter().map(|_| Table::default()).collect();
-            let width = single.columns().len();
+            let width = batched.columns().len() - 1;
             while let Some(row) = rows.try_next().await? {
                 let index = usize::try_from(row.try_get::<_, i64>(width)? - 1).ok();
                 if let Some(table) = index.and_then(|index| tables.get_mut(index)) {

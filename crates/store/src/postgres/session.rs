@@ -1,29 +1,24 @@
-//! A blocking connection that reconnects by itself, tracks its transaction and pipelines writes.
+//! A blocking connection that reconnects by itself and tracks its transaction.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_util::TryStreamExt;
-use futures_util::future::BoxFuture;
 use rusqlite::types::Value;
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_postgres::{Client, Statement};
 
 use super::connect::{self, Role};
+use super::link::Link;
 use super::prefetch::Prefetched;
-use super::value::Cell;
-use super::{ErrorKind, PostgresError, Table, Target, dialect};
+use super::value::cells;
+use super::{ErrorKind, PostgresError, Table, Target};
 use crate::sql::Connection;
 
-/// Prepared statements per connection.
-const MAX_STATEMENTS: usize = 512;
-/// Pipelined statements whose results are outstanding.
-const MAX_PIPELINE: usize = 512;
+/// The writer's plans are kept this long. One made for a tiny table can be quadratic, and a fleet that joins grows its
+/// tables long before autovacuum analyses them.
+const MAX_PLAN_AGE: Duration = Duration::from_secs(1);
 /// After a slow connection attempt fails, calls fail at once for at most this long, which empties the queues.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -44,40 +39,7 @@ struct State {
     /// What aborted the open transaction. PostgreSQL would answer its COMMIT with a rollback and no error.
     aborted: Option<PostgresError>,
     backoff: Option<(Instant, PostgresError)>,
-}
-
-/// One established connection.
-pub(super) struct Link {
-    client: Arc<Client>,
-    driver: JoinHandle<()>,
-    statements: HashMap<String, Statement>,
-    pipeline: Vec<BoxFuture<'static, Result<u64, tokio_postgres::Error>>>,
-}
-
-impl Link {
-    /// The client, once every pipelined statement has succeeded.
-    pub(super) async fn drained(&mut self) -> Result<&Client> {
-        for result in self.pipeline.drain(..) {
-            result.await?;
-        }
-        Ok(&self.client)
-    }
-
-    pub(super) async fn prepare(&mut self, sql: &str) -> Result<Statement> {
-        if let Some(statement) = self.statements.get(sql) {
-            return Ok(statement.clone());
-        }
-        let statement = self.drained().await?.prepare(&dialect::statement(sql)).await?;
-        if self.statements.len() >= MAX_STATEMENTS {
-            self.statements.clear();
-        }
-        self.statements.insert(sql.to_owned(), statement.clone());
-        Ok(statement)
-    }
-}
-
-fn cells(values: &[Value]) -> Vec<Cell> {
-    values.iter().cloned().map(Cell).collect()
+    planned_at: Option<Instant>,
 }
 
 impl Session {
@@ -110,20 +72,11 @@ impl Session {
     }
 
     pub(crate) fn submit(&self, sql: &str, params: &[Value]) -> Result<()> {
-        self.run(async |link| {
-            let statement = link.prepare(sql).await?;
-            if link.pipeline.len() >= MAX_PIPELINE {
-                link.drained().await?;
-            }
-            let (client, params) = (Arc::clone(&link.client), cells(params));
-            let mut result = Box::pin(async move { client.execute_raw(&statement, params).await });
-            // The first poll queues the request, which fixes its place in the order.
-            match std::future::poll_fn(|cx| Poll::Ready(result.as_mut().poll(cx))).await {
-                Poll::Ready(result) => drop(result?),
-                Poll::Pending => link.pipeline.push(result),
-            }
-            Ok(())
-        })
+        self.run(async |link| link.submit(sql, params).await)
+    }
+
+    pub(crate) fn submit_batched(&self, sql: &str, mut params: Vec<Value>) -> Result<()> {
+        self.run(async |link| link.submit_batched(sql, std::mem::take(&mut params)).await)
     }
 
     pub(crate) fn query(&self, sql: &str, params: &[Value]) -> Result<Arc<Table>> {
@@ -142,8 +95,13 @@ impl Session {
     }
 
     pub(crate) fn begin(&self, sql: &str) -> Result<()> {
-        let begun = self.execute_batch(sql);
+        let replan = matches!(self.role, Role::Write(_))
+            && self.state.borrow().planned_at.is_none_or(|at| at.elapsed() >= MAX_PLAN_AGE);
+        let begun = self.execute_batch(&format!("{sql}{}", if replan { "; DISCARD PLANS" } else { "" }));
         let state = &mut *self.state.borrow_mut();
+        if replan {
+            state.planned_at = Some(Instant::now());
+        }
         state.in_transaction = begun.is_ok();
         if begun.is_err() {
             self.disconnect(state);
@@ -166,8 +124,9 @@ impl Session {
         if std::mem::take(&mut state.in_transaction)
             && let Some(link) = &mut state.link
         {
-            link.pipeline.clear();
-            let mut rollback = async |link: &mut Link| Ok(link.client.batch_execute("ROLLBACK").await?);
+            link.discard_pending();
+            let mut rollback =
+                async |link: &mut Link| Ok(link.drained().await?.batch_execute("ROLLBACK").await?);
             if self.attempt(state, &mut rollback).is_err() {
                 self.disconnect(state);
             }
@@ -221,12 +180,7 @@ impl Session {
             return Err(error.clone());
         }
         match self.runtime.block_on(connect::connect(&self.target, &self.role)) {
-            Ok((client, driver)) => Ok(Link {
-                client: Arc::new(client),
-                driver,
-                statements: HashMap::new(),
-                pipeline: Vec::new(),
-            }),
+            Ok((client, driver)) => Ok(Link::new(client, driver)),
             Err(error) => {
                 *backoff = Some((Instant::now() + (started.elapsed() / 4).min(MAX_BACKOFF), error.clone()));
                 Err(error)
@@ -236,7 +190,7 @@ impl Session {
 
     /// Closes the socket, so that PostgreSQL releases the connection's locks.
     fn disconnect(&self, state: &mut State) {
-        if let Some(Link { driver, .. }) = state.link.take() {
+        if let Some(driver) = state.link.take().map(Link::into_driver) {
             driver.abort();
             let _ = self.runtime.block_on(driver);
         }
@@ -246,7 +200,7 @@ impl Session {
 impl Drop for Session {
     /// Lets the driver say goodbye, which keeps an unexpected EOF out of PostgreSQL's log.
     fn drop(&mut self) {
-        let driver = self.state.get_mut().link.take().map(|link| link.driver);
+        let driver = self.state.get_mut().link.take().map(Link::into_driver);
         if let Some(driver) = driver {
             self.idle(Duration::from_millis(200), async { drop(driver.await) });
         }

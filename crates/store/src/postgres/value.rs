@@ -39,6 +39,19 @@ impl Table {
 /// A parameter or a result value.
 pub(super) struct Cell(pub(super) Value);
 
+pub(super) fn cells(values: &[Value]) -> Vec<Cell> {
+    values.iter().cloned().map(Cell).collect()
+}
+
+/// One array per column.
+pub(super) fn arrays(rows: Vec<Vec<Value>>) -> Vec<Vec<Cell>> {
+    let mut arrays: Vec<Vec<Cell>> = rows.first().into_iter().flatten().map(|_| Vec::new()).collect();
+    for row in rows {
+        arrays.iter_mut().zip(row).for_each(|(array, value)| array.push(Cell(value)));
+    }
+    arrays
+}
+
 /// The driver logs parameters at debug level, and they can be secrets.
 impl fmt::Debug for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -31,6 +31,16 @@ impl Statement<'_> {
         }
     }
 
+    /// Like [`Statement::submit`], for an `INSERT … VALUES` or a plain `UPDATE`. PostgreSQL gets all rows as one
+    /// statement, just before the next one that is neither batched nor prefetched. Until then, calls must not depend on
+    /// each other or write the same columns of a row twice.
+    pub(crate) fn submit_batched(&mut self, params: impl Params) -> Result<()> {
+        match self {
+            Self::Sqlite(_) => self.execute(params).map(drop),
+            Self::Postgres(session, sql) => Ok(session.submit_batched(sql, params.into_values()?)?),
+        }
+    }
+
     /// On PostgreSQL, runs this query for all `keys` in one round trip. Until the store call ends, queries with one of
     /// these keys get that result: [`Statement::invalidate`] a key whose rows change and are read again. On SQLite
     /// `keys` is not even iterated.
