@@ -37,11 +37,15 @@ async fn forwarded_headers_of_a_stranger_are_ignored() {
     assert!(!cookie(&world).await.contains("Secure"));
     // Nor can a stranger have a budget of attempts for each address that it invents.
     let mut last = StatusCode::OK;
-    for number in 0..12 {
+    // The address budget refills while the test runs. The account's budget of 30 is never reached.
+    for number in 0..25 {
         let body = json!({ "username": "admin", "password": "wrong" });
         let request = reqwest::Client::new().post(world.url() + "/api/v1/session").json(&body);
         last =
             request.header("x-forwarded-for", format!("203.0.113.{number}")).send().await.unwrap().status();
+        if last == StatusCode::TOO_MANY_REQUESTS {
+            break;
+        }
     }
     assert_eq!(last, StatusCode::TOO_MANY_REQUESTS);
     world.stop().await;
