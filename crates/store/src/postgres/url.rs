@@ -28,6 +28,17 @@ pub(crate) struct Target {
     pub(crate) location: String,
 }
 
+/// As in libpq: `PGUSER`, or the process's account. The driver would ask NSS for it, which a static binary must not.
+fn default_user() -> Option<String> {
+    let listed = || {
+        let uid = nix::unistd::geteuid().to_string();
+        let passwd = std::fs::read_to_string("/etc/passwd").ok()?;
+        let line = passwd.lines().find(|line| line.split(':').nth(2) == Some(&uid))?;
+        line.split(':').next().map(str::to_owned)
+    };
+    std::env::var("PGUSER").ok().or_else(listed).or_else(|| std::env::var("USER").ok())
+}
+
 impl Target {
     /// Reads the certificate files that the URL names, `PGUSER` and `PGPASSWORD`.
     pub(crate) fn new(url: &str) -> Result<Arc<Self>, StoreError> {
@@ -36,9 +47,8 @@ impl Target {
         let location = url.redacted();
         let Url { mut config, hosts, .. } = url;
         if config.get_user().is_none() {
-            // The driver would ask libc, which a static binary must not.
-            let user = std::env::var("PGUSER").or_else(|_| std::env::var("USER"));
-            config.user(user.map_err(|_| StoreError::InvalidUrl("it has no user name".to_owned()))?);
+            let unknown = || StoreError::InvalidUrl("it has no user name; add one or set PGUSER".to_owned());
+            config.user(default_user().ok_or_else(unknown)?);
         }
         if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
             config.password(password);
