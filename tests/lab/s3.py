@@ -42,6 +42,13 @@ class Seaweed:
         wait_for("the bucket", lambda: BUCKET in self.request("") or self.request(BUCKET, "-X", "PUT") == "", 120, pause=0.5)
         wait_for("a first object", lambda: self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", "x") == "", 120, pause=0.5)
 
+        # Just after its start, SeaweedFS can accept an object and then fail to find its volume. Writes pick volumes at random.
+        def reads_back(text: str) -> bool:
+            self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", text)
+            return self.request(f"{BUCKET}/ready") == text
+
+        wait_for("objects to be readable", lambda: all(reads_back(f"{number:04}" * 1024) for number in range(20)), 120, pause=0.5)
+
 
 class Faulty:
     """Stores objects in memory. `fault` is `down`, `loses` (accepts and forgets), `corrupts` or None."""
