@@ -147,6 +147,9 @@ func (r *recorder) command(line string) error {
 		if err := protojson.Unmarshal([]byte(argument), message); err != nil {
 			return err
 		}
+		if message.RemoteConfig != nil {
+			r.offer = nil // it would be offered again as soon as the agent reports the new hash
+		}
 		for c, uid := range r.live {
 			message.InstanceUid = uid
 			if len(r.outbox) == 0 && !r.leaving[c] && c.Send(context.Background(), message) == nil {
