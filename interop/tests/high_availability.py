@@ -5,6 +5,7 @@ A deployment uses one IP address of its own, so its ports are fixed and survive 
 """
 
 import copy
+import http.client
 import os
 import pathlib
 import random
@@ -20,12 +21,14 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from muster import Muster, binary
-from world import ROOT, Child, World, check, equal, wait_for
+from world import ROOT, Child, Failed, World, check, equal, wait_for
 
 Json = dict[str, Any]
 GUIDE = ROOT / "docs/guide/high-availability.md"
 # nginx listens on the first two. Server N adds N to each. All are below the range of ephemeral ports.
 OPAMP, CONSOLE, CLUSTER, DATABASE = 24320, 25050, 25060, 25432
+# An evicted server closes its connections before it rejoins.
+CONNECTION_ERRORS = (OSError, http.client.HTTPException)
 
 
 def postgres_programs() -> pathlib.Path | None:
@@ -148,7 +151,7 @@ class Deployment:
         """The cluster's servers by their cluster address."""
         try:
             return {member["address"]: member for member in through.api("GET", "/api/v1/cluster")["servers"]}
-        except OSError:
+        except CONNECTION_ERRORS:
             return {}
 
     def until_members(self, servers: Sequence[Any]) -> Any:
@@ -159,7 +162,10 @@ class Deployment:
                 members = self.members(server)
                 equal(sorted(members), sorted(it.address for it in servers), f"the members that {server.label} lists")
                 leaders |= {address for address, member in members.items() if member["leader"]}
-                server.api("GET", "/api/v1/assignments")
+                try:
+                    server.api("GET", "/api/v1/assignments")
+                except CONNECTION_ERRORS as error:
+                    raise Failed(f"{server.label}: {error!r}") from error
             check(len(leaders) == 1, f"the leaders are {leaders}")
             return next(server for server in servers if server.address in leaders)
 

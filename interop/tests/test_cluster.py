@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
 import random
 import signal
 import socket
@@ -69,7 +70,8 @@ def test_cluster_leader_killed_during_a_rollout_loses_and_repeats_nothing(world)
     front, leader = cluster.front, cluster.until_members(cluster.servers)
     agents = go_agents(world, front, "ws", 6)
     until_connected(front, 6)
-    equal([member["connected_agents"] > 0 for member in cluster.members(front).values()], [True] * 3, "servers with agents")
+    # The count is null for a server that answers late.
+    wait_for("agents on every server", lambda: [bool(it["connected_agents"]) for it in cluster.members(front).values()] == [True] * 3)
     agents += go_agents(world, front, "http", 6)
     peers.collector(world, front.url("ws"), front.enrolment, "collector", ca=front.ca)
     until_connected(front, 13)
@@ -85,7 +87,9 @@ def test_cluster_leader_killed_during_a_rollout_loses_and_repeats_nothing(world)
         wait_for(f"stage {stage}", lambda stage=stage: sum(offers(agents)) >= 3 * stage)
         equal(sorted(offers(agents)), [0] * (12 - 3 * stage) + [1] * (3 * stage), f"offers to each agent after stage {stage}")
         front.api("POST", f"{path}/approve")
-    equal(until_rollout(front, path, "done")["progress"]["applied"], 12, "agents that applied it")
+    until_rollout(front, path, "done")
+    # Followers store their agents' states independently of the leader's decision.
+    wait_for("12 agents to have applied it", lambda: front.api("GET", path)["progress"]["applied"] == 12, pause=0.2)
     wait_for("the last stage", lambda: all(offers(agents)))
     equal(offers(agents), [1] * 12, "offers to each agent")
 
@@ -115,6 +119,8 @@ def test_cluster_frozen_leader_writes_nothing_stale_and_rejoins_as_a_follower(wo
 
     old.child.signal(signal.SIGSTOP)
     try:
+        # The signal is asynchronous: until every thread has stopped, one could still serve a request.
+        os.waitid(os.P_PID, old.child.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         for link, (target, body, bearer) in zip(links, requests, strict=True):
             link.request("POST", target, body, {"authorization": f"Bearer {bearer}", "content-type": "application/json"})
         new = cluster.until_members(cluster.without(old))
@@ -200,6 +206,8 @@ def follow_events(server):
 def test_cluster_commands_packages_and_events_work_through_any_server(world):
     cluster = Deployment(world)
     front, servers = cluster.front, cluster.servers
+    # A rollout ends only after the leader has synced with every server. The first sync sends an event without agent IDs.
+    until_rollout(front, assign(front, selector="tier=edge"), "done")
     streams = [follow_events(server) for server in servers]
     go, ours = [], []
     for server, scheme in itertools.product(servers, ("ws", "http")):
@@ -223,10 +231,10 @@ def test_cluster_commands_packages_and_events_work_through_any_server(world):
     for number, operator in enumerate(operators, 1):
         operator.server.api("POST", "/api/v1/labels", {"agents": [front.named(it.name)["instance_uid"] for it in go], "set": {"round": str(number)}})
         equal(operator.cli(f"agents restart --selector round={number} --yes").count("restarted "), 6, "restarted agents")
+        wait_for("the agents' output", lambda number=number: all(len(agent.of("command")) >= number for agent in go))
         equal([len(agent.of("command")) for agent in go], [number] * 6, "restart commands")
 
     # A label moves live sessions on every server into an assignment.
-    until_rollout(front, assign(front, selector="tier=edge"), "done")
     servers[2].api("POST", "/api/v1/labels", {"selector": "round=3", "set": {"tier": "edge"}})
     wait_for("the labelled agents to be configured", lambda: all(offers(go)))
 

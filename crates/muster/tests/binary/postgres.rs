@@ -7,7 +7,7 @@ use serde_json::Value;
 use testkit::raw::Connection;
 use testkit::{Operator, Postgres};
 
-use crate::process::{Place, Server, text};
+use crate::process::{Place, Server, found, text};
 
 const PORTS: [&str; 6] =
     ["--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0", "--cluster-listen", "127.0.0.1:0"];
@@ -85,6 +85,10 @@ fn sqlite_installation(place: &Place) -> String {
 fn assert_serves(place: &Place, flags: &str, password: &str) {
     let server = start(place, &format!("--insecure-http --key-file old/master.key {flags}"));
     assert_eq!(server.ready.admin_password, None);
+    if flags.contains("--database-url") {
+        // The ready file precedes the takeover, and a request waits only 5 s for it.
+        found(|| server.log(), || server.log().contains("this server is the leader").then_some(()));
+    }
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let operator = Operator::log_in(server.console(), "admin", password).await;
         operator.when("the package", "/packages", |page| page.to_string().contains("\"tool\"")).await;
