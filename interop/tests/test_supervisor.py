@@ -6,6 +6,7 @@ import os
 import pathlib
 import signal
 import socket
+import time
 import urllib.error
 import urllib.request
 import uuid
@@ -13,7 +14,7 @@ import uuid
 import peers
 from client_harness import Ca, b64, bearer, file_server, run
 from muster import Muster
-from supervised import NO_METRICS, PORTABLE, Pipeline, Supervised, fixed_port, script, start_supervisor
+from supervised import NO_METRICS, PORTABLE, Pipeline, Supervised, fixed_port, merged, script, start_supervisor
 from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
@@ -21,11 +22,11 @@ COLLECTOR = BIN / "collector"
 
 
 def faulty_collector(world):
-    """The Collector, killed or frozen half a second after it starts with a revision named crash or hang."""
+    """The Collector, killed half a second after it starts with the revision crash. With the revision hang it writes hang.pid."""
     return script(world.folder / "otelcol", f"""
 [ "$1" = --config ] && case $(cat "$2") in
   *'revision: crash'*) echo 'panic: out of memory' >&2; seq 50; (sleep 0.5; kill -KILL $$) & ;;
-  *'revision: hang'*) (sleep 0.5; kill -STOP $$) & ;;
+  *'revision: hang'*) echo $$ >{world.folder}/hang.pid ;;
 esac
 exec {COLLECTOR} "$@"
 """)
@@ -48,7 +49,7 @@ def test_v2_v5_v6_v16_v18_v21_v24_supervisor_forwards_applies_restarts_and_stops
     started = agent.latest("health", lambda it: "pipeline:logs" in it.get("componentHealthMap", {}))["startTimeUnixNano"]
     agent.latest("effectiveConfig", lambda it: it.get("configMap"))
     check("revision: one" in (agent.storage / "muster/config/effective.yaml").read_text(), "the file is in the storage directory")
-    check("Everything is ready" in (agent.storage / "muster/agent.log").read_text(), "the log is in the storage directory")
+    wait_for("the log in the storage directory", lambda: "Everything is ready" in (agent.storage / "muster/agent.log").read_text())
 
     processes = agent.processes()
     agent.applies("# equivalent\n" + json.dumps(agent.pipeline.config("one"), indent=1, sort_keys=True))
@@ -87,10 +88,16 @@ def test_v11_v12_supervisor_fails_bad_configurations_with_the_cause_and_the_old_
         for bad, causes in (
             (busy, ("exited with code 1", "address already in use")),
             (config("crash"), ("killed by SIGKILL", "panic: out of memory")),
-            (config("hang"), ("did not respond for 20s",)),
         ):
             agent.fails(bad, *causes)
             agent.pipeline.delivers("good")
+    # Frozen between its first message and its first healthy report, the Collector would fail as unhealthy instead.
+    offered, digest = time.time_ns(), agent.offer(config("hang"))
+    agent.latest("health", lambda it: it.get("healthy") and int(it.get("startTimeUnixNano", 0)) > offered)
+    os.kill(int((world.folder / "hang.pid").read_text()), signal.SIGSTOP)
+    error = agent.outcome(digest, "FAILED")
+    check("did not respond for 20s" in error, error)
+    agent.pipeline.delivers("good")
     agent.latest("health", lambda it: it.get("healthy"))
 
 
@@ -210,6 +217,8 @@ def test_v30_v31_supervisor_hands_a_port_over_between_changes_and_follows_no_lin
 
 def test_supervisor_takes_over_from_the_upstream_supervisor(world):
     agent = Supervised(world, PORTABLE, start=False)
+    # For the upstream supervisor this is a deadline: it reports FAILED unless the Collector has become healthy by then.
+    agent.file.write_text(json.dumps(merged(agent.settings, {"agent": {"config_apply_timeout": "15s"}})))
     upstream = world.start("upstream", [BIN / "opampsupervisor", "--config", agent.file], stop=signal.SIGINT)
     agent.latest("health", lambda it: it.get("healthy"))
     agent.applies(agent.pipeline.config("inherited"))

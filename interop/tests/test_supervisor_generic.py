@@ -44,7 +44,8 @@ def test_supervisor_reloads_nginx_and_rolls_back_a_bad_site(world):
         agent.latest("effectiveConfig", lambda it: it["configMap"]["configMap"][""]["body"] == b64(site.replace("hello", "second")))
         serves("second")
     equal(agent.latest("health")["startTimeUnixNano"], started, "the start time after reloads")
-    check(len(agent.processes()) >= 3, "a watchdog, a master and a worker")
+    # The rollback replaces the worker, and one scan of the process table can miss both the old and the new one.
+    wait_for("a watchdog, a master and a worker", lambda: len(agent.processes()) >= 3)
     agent.kill()
 
 
