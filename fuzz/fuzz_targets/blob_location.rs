@@ -1,0 +1,16 @@
+//! `--blob-store`: any text is a location or an error, and a location reads back from its own text.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+// Only this file, because its crate would bring the whole server into the build.
+#[path = "../../crates/server-base/src/blobs/location.rs"]
+mod location;
+
+fuzz_target!(|text: &str| {
+    for text in [text.to_owned(), format!("s3://{text}")] {
+        if let Ok(location) = text.parse::<location::BlobLocation>() {
+            assert_eq!(location.to_string().parse(), Ok(location));
+        }
+    }
+});
