@@ -2,12 +2,13 @@
 //! the codec keeps those bytes, and a thousand half-sent messages would otherwise be gigabytes.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -17,6 +18,9 @@ use crate::budget::{Budget, FREE, Held};
 
 /// How much of what a peer sends after our close frame is read and forgotten, in bytes.
 const FORGET_UP_TO: usize = 64 * 1024 * 1024;
+
+/// How many bytes one system call may read, however little room the codec's buffer has.
+const READ_AHEAD: usize = 8 * 1024;
 
 /// The header of a control frame from a client, in bytes.
 const CONTROL_HEADER: usize = 6;
@@ -106,23 +110,23 @@ impl AsyncRead for Metered {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = buf.filled().len();
-        if !this.ahead.is_empty() {
-            let take = this.ahead.len().min(buf.remaining());
-            buf.put_slice(&this.ahead[..take]);
-            this.ahead.advance(take);
-            return Poll::Ready(this.count(take));
-        }
-        let read = match &mut this.socket {
-            Socket::Tcp(tcp) => Pin::new(tcp).poll_read(cx, buf),
-            Socket::Other(other) => Pin::new(&mut **other).poll_read(cx, buf),
-        };
-        match read {
-            Poll::Ready(Ok(())) => {
-                let bytes = buf.filled().len() - before;
-                Poll::Ready(this.count(bytes))
+        match &mut this.socket {
+            // Taking the rest also frees the allocation.
+            _ if !this.ahead.is_empty() => {
+                buf.put_slice(&this.ahead.split_to(this.ahead.len().min(buf.remaining())));
             }
-            other => other,
+            Socket::Tcp(tcp) if buf.remaining() < READ_AHEAD => {
+                let mut space = [MaybeUninit::uninit(); READ_AHEAD];
+                let mut read = ReadBuf::uninit(&mut space);
+                ready!(Pin::new(tcp).poll_read(cx, &mut read))?;
+                let (fits, rest) = read.filled().split_at(read.filled().len().min(buf.remaining()));
+                buf.put_slice(fits);
+                this.ahead = Bytes::copy_from_slice(rest);
+            }
+            Socket::Tcp(tcp) => ready!(Pin::new(tcp).poll_read(cx, buf))?,
+            Socket::Other(other) => ready!(Pin::new(&mut **other).poll_read(cx, buf))?,
         }
+        Poll::Ready(this.count(buf.filled().len() - before))
     }
 }
 

@@ -21,8 +21,8 @@ const DEFLATE_FROM: usize = 64;
 /// How many idle compressors and decompressors are kept for all connections; each takes some 300 kB.
 const COMPRESSORS: usize = 32;
 
-/// Read and write buffer of an idle connection, in bytes: most messages fit, and a hundred thousand fit in memory.
-const BUFFER: usize = 1024;
+/// Read and write buffer of an idle connection, in bytes. A heartbeat fits; a larger message gets memory while it passes.
+const BUFFER: usize = 128;
 
 /// The codec's options, and the compressors that all connections share.
 #[derive(Debug)]
@@ -50,7 +50,12 @@ fn options(settings: &Settings) -> Options {
     } else {
         Options::default().without_compression()
     };
-    options.with_limits(limit, limit).with_read_buffer_capacity(BUFFER).with_write_buffer_capacity(BUFFER)
+    options
+        .with_limits(limit, limit)
+        .with_read_buffer_capacity(BUFFER)
+        .with_write_buffer_capacity(BUFFER)
+        // The write buffer shrinks again only after it has passed this boundary.
+        .with_backpressure_boundary(BUFFER)
 }
 
 /// A handshake that is valid.
