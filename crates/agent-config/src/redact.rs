@@ -51,6 +51,9 @@ pub fn redact_file(content_type: &str, text: &str) -> Redacted {
 /// Masks the secrets in free text such as an error message. Unlike [`redact`], it keeps the cause in
 /// `failed to refresh token: connection refused`.
 pub fn redact_message(text: &str) -> String {
+    if text.is_empty() {
+        return String::new();
+    }
     let mut marks = marks(text, true);
     message::scan(text, &mut marks);
     marks.apply().text

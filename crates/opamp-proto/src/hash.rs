@@ -11,6 +11,10 @@ pub type Sha256Bytes = [u8; 32];
 
 /// SHA-256 of some bytes.
 pub fn sha256(bytes: &[u8]) -> Sha256Bytes {
+    #[cfg(feature = "aws-lc")]
+    if let Ok(digest) = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes).as_ref().try_into() {
+        return digest;
+    }
     Sha256::digest(bytes).into()
 }
 

@@ -99,7 +99,8 @@ impl<H: Handler> Via<H> {
     pub(crate) async fn handle(&mut self, data: &[u8], hint: Option<InstanceUid>) -> Outcome {
         match self.try_handle(self.shared.clock.now(), data, hint) {
             Some(outcome) => outcome,
-            None => self.introduce(data).await,
+            // Boxed, so that it does not enlarge the future of every request.
+            None => Box::pin(self.introduce(data)).await,
         }
     }
 

@@ -19,7 +19,7 @@ enum Kind {
     Map(&'static Kind),
 }
 
-/// A message type: its fields by number. A field that is missing here is one that this version does not know.
+/// A message type: its fields, numbered from 1 without gaps. A field that is missing here is one that this version does not know.
 pub(super) struct Shape(&'static [(u32, Kind)]);
 
 static ANY_VALUE: Shape = Shape(&[
@@ -63,12 +63,13 @@ fn message(fields: &[(u32, Kind)], mut bytes: &[u8], depth: u8) -> Option<()> {
     while !bytes.is_empty() {
         let (number, wire_type) = decode_key(&mut bytes).ok()?;
         // A field that is not known here is left to the decoder: it is rare.
-        let (_, kind) = fields.iter().find(|(known, _)| *known == number)?;
+        let (_, kind) = fields.get(number as usize - 1).filter(|(known, _)| *known == number)?;
         field(kind, wire_type, &mut bytes, depth)?;
     }
     Some(())
 }
 
+#[inline(always)]
 fn field(kind: &Kind, wire_type: WireType, bytes: &mut &[u8], depth: u8) -> Option<()> {
     match (kind, wire_type) {
         (Varint, WireType::Varint) => decode_varint(bytes).ok().map(drop),
@@ -81,10 +82,11 @@ fn field(kind: &Kind, wire_type: WireType, bytes: &mut &[u8], depth: u8) -> Opti
     }
 }
 
+#[inline(always)]
 fn content(kind: &Kind, bytes: &[u8], depth: u8) -> Option<()> {
     match kind {
         Blob => Some(()),
-        Text => std::str::from_utf8(bytes).ok().map(drop),
+        Text => (bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()).then_some(()),
         Message(shape) => message(shape.0, bytes, depth),
         Map(value) => entry(value, bytes, depth),
         Varint | Fixed64 => None,
