@@ -13,6 +13,8 @@ pub(crate) struct Queue<T> {
 struct State<T> {
     items: VecDeque<T>,
     closed: bool,
+    /// Threads that wait for an item. Waking nobody would still cost a system call.
+    waiting: usize,
 }
 
 /// What came of waiting for an item.
@@ -24,7 +26,10 @@ pub(crate) enum Next<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
-        Self { state: Mutex::new(State { items: VecDeque::new(), closed: false }), ready: Condvar::new() }
+        Self {
+            state: Mutex::new(State { items: VecDeque::new(), closed: false, waiting: 0 }),
+            ready: Condvar::new(),
+        }
     }
 
     /// Adds an item; dropped when the queue is closed.
@@ -32,7 +37,9 @@ impl<T> Queue<T> {
         let mut state = self.lock();
         if !state.closed {
             state.items.push_back(item);
-            self.ready.notify_one();
+            if state.waiting > 0 {
+                self.ready.notify_one();
+            }
         }
     }
 
@@ -46,16 +53,21 @@ impl<T> Queue<T> {
             if state.closed {
                 return None;
             }
+            state.waiting += 1;
             state = self.ready.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state.waiting -= 1;
         }
     }
 
     /// The same, but not for longer than `patience`: [`Next::Nothing`] then.
     pub(crate) fn pop_within(&self, patience: Duration) -> Next<T> {
+        let mut state = self.lock();
+        state.waiting += 1;
         let (mut state, _) = self
             .ready
-            .wait_timeout_while(self.lock(), patience, |state| state.items.is_empty() && !state.closed)
+            .wait_timeout_while(state, patience, |state| state.items.is_empty() && !state.closed)
             .unwrap_or_else(PoisonError::into_inner);
+        state.waiting -= 1;
         match state.items.pop_front() {
             Some(item) => Next::Item(item),
             None if state.closed => Next::Closed,

@@ -111,6 +111,11 @@ where
 /// Rows after which a transaction is closed although more calls wait, so that none waits long.
 const MAX_GROUP: usize = 4_000;
 
+/// When agents join together, the writer waits this long so that more of them share the next commit.
+const COMMIT_DELAY: Duration = Duration::from_millis(5);
+/// From this many admissions on, a group needs no such wait.
+const LARGE_GROUP: usize = 100;
+
 /// How long the writer idles before it brings the index up to date.
 const IDLE: Duration = Duration::from_millis(200);
 
@@ -124,13 +129,22 @@ pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Opt
     let mut writer = Writer { db, synchronous: Durability::Behind, behind };
     writer.load_pending();
     writer.tell();
+    let mut delays = false;
     loop {
         let first = match writer.db.pending.is_behind() {
             true => queue.pop_within(IDLE),
             false => queue.pop().map_or(Next::Closed, Next::Item),
         };
         match first {
-            Next::Item(first) => writer.commit_group(gather(first, queue)),
+            Next::Item(first) => {
+                if delays && first.kind().applicant().is_some() {
+                    std::thread::sleep(COMMIT_DELAY);
+                }
+                let group = gather(first, queue);
+                let admissions = group.iter().filter(|job| job.kind().applicant().is_some()).count();
+                delays = (2..LARGE_GROUP).contains(&admissions);
+                writer.commit_group(group);
+            }
             Next::Nothing => writer.catch_up(),
             Next::Closed => break,
         }
