@@ -45,6 +45,11 @@ pub enum LocateError {
     /// No server has used the PostgreSQL database.
     #[error("--database-url: {0} holds no Muster installation; check the URL, or start muster server once")]
     Empty(String),
+    /// The PostgreSQL database has an older schema.
+    #[error(
+        "--database-url: {0} has an older schema; use the servers' version of muster, or upgrade them first"
+    )]
+    Outdated(String),
     /// The blob store cannot be used.
     #[error("--blob-store: cannot use {0}")]
     Blobs(String, #[source] io::Error),
@@ -68,11 +73,13 @@ impl Storage {
     /// Opens an existing database beside any running servers. Blocks.
     pub(crate) fn administer(&self, version: &str) -> Result<Store, LocateError> {
         self.check_marker()?;
-        // Opening would create the schema, and a restore or migration needs the database empty.
-        if let Some(url) = &self.database_url
-            && is_empty(url)?
-        {
-            return Err(LocateError::Empty(url.to_string()));
+        // Opening would create or migrate the schema, which only a server may do.
+        if let Some(url) = &self.database_url {
+            match store::inspect(url.expose())? {
+                health if health.schema == 0 => return Err(LocateError::Empty(url.to_string())),
+                health if health.is_outdated() => return Err(LocateError::Outdated(url.to_string())),
+                _ => {}
+            }
         }
         Ok(Store::open(self.options(OpenOptions::administer(self.database(), version)), clock::now())?)
     }

@@ -223,6 +223,9 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     assert_eq!(blobs(&place, "back"), [CONTENT]);
     assert_serves(&place, "--data-dir back", &password);
 
+    sql(&url, "DELETE FROM migration WHERE version = (SELECT max(version) FROM migration)");
+    fails(&place, &format!("backup {shared} --to third"), "has an older schema");
+
     postgres.stop();
     fails(&place, &format!("{doctor} {shared}"), "FAILED    database");
 }

@@ -27,6 +27,13 @@ pub struct DatabaseHealth {
     pub servers: u32,
 }
 
+impl DatabaseHealth {
+    /// Whether opening the database would migrate it.
+    pub fn is_outdated(&self) -> bool {
+        (1..crate::migrate::supported()).contains(&self.schema)
+    }
+}
+
 /// Connects and reads the database's state without changing it. Blocks.
 pub fn inspect(url: &str) -> Result<DatabaseHealth, StoreError> {
     let target = Target::new(url)?;
