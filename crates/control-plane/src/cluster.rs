@@ -151,6 +151,9 @@ pub(crate) async fn advertised(config: &Config, listener: SocketAddr) -> io::Res
         let unknown = || io::Error::other("cannot determine this server's address; set --cluster-advertise");
         ip = usable.filter_map(local).next().ok_or_else(unknown)?.ip();
     }
+    if ip.is_loopback() {
+        tracing::warn!("servers on other machines cannot reach this one at {ip}; set --cluster-advertise");
+    }
     Ok(SocketAddr::new(ip, listener.port()).to_string())
 }
 
