@@ -66,8 +66,9 @@ class Agent:
 class WebSocketAgent(Agent):
     """Holds one connection and does not reconnect. `closed_at` is when it ended."""
 
-    def __init__(self, name: str, token: str, server: Muster) -> None:
+    def __init__(self, name: str, token: str, server: Muster, uid: uuid.UUID | None = None) -> None:
         super().__init__(name, token)
+        self.uid = uid or self.uid
         self.closed_at: float | None = None
         self.answered, self.lock = False, threading.Lock()
         tcp = socket.create_connection((server.opamp.hostname, server.opamp.port), 60)

@@ -263,6 +263,12 @@ def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradua
     good, bad = first[0].offers[:2]
     equal([agent.offers for agent in agents], [[good, bad, good] if agent in first else [good] for agent in agents], "offers")
 
+    # The first connection stays open, as it does when the network drops it silently.
+    left = WebSocketAgent("moving", front.enrolment, other)
+    moved = WebSocketAgent("moving", front.enrolment, leader, left.uid)
+    wait_for("the previous server to end its session", lambda: left.closed_at, 20)
+    equal(moved.closed_at, None, "the end of the new session")
+
     follower.child.signal(signal.SIGTERM)
     wait_for("the drain", lambda: all(agent.closed_at for agent in agents))
     closed = sorted(agent.closed_at for agent in agents)

@@ -14,4 +14,4 @@ pub(crate) use endpoint::{Census, Endpoint, LiveAgent, transport_of};
 
 pub(crate) use origin::{OfferedCredential, Origin};
 pub(crate) use watched::{Look, Passed, Watched};
-pub(crate) use write_behind::WriteBehind;
+pub(crate) use write_behind::{WriteBehind, end_session};

@@ -82,6 +82,10 @@ pub(crate) enum Notice {
     },
     /// An agent with its own credential was told to take another instance_uid.
     Renamed(Uid, Uid),
+    /// Agents have connected to another server, each with the server epoch and session that they left.
+    Moved(Vec<(Uid, u64, u64)>),
+    /// A write may have been committed without its notice.
+    Unknown,
 }
 
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use server_base::clock;
 use server_base::cluster::View;
 use store::{Store, StoreError};
 
-use crate::opamp::Endpoint;
+use crate::opamp::{Endpoint, end_session};
 use crate::peers::Notice;
 use crate::{enrolment, trust};
 
@@ -47,10 +47,10 @@ pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<
         position.is_stale |= reload;
         let (now, read) = (clock::now(), endpoint.store.notices_after(Some(position.last)).await?);
         let foreign = read.items.iter().filter(|(origin, _)| *origin != endpoint.epoch.0);
-        let parsed: Vec<Option<Notice>> = foreign.map(|(_, text)| serde_json::from_str(text).ok()).collect();
         // Another version may send a notice that this one does not know.
-        let everything = position.is_stale || read.missed || parsed.contains(&None);
-        let notices = parsed.into_iter().flatten().collect();
+        let notices: Vec<_> =
+            foreign.map(|(_, text)| serde_json::from_str(text).unwrap_or(Notice::Unknown)).collect();
+        let everything = position.is_stale || read.missed || notices.contains(&Notice::Unknown);
         apply(&server, notices, everything.then(|| position.at.before(LOOK_BACK))).await?;
         *position = Position { last: read.last, at: now, is_stale: false };
         Ok(())
@@ -78,7 +78,11 @@ async fn apply(
     let plan_changed = all || notices.contains(&Notice::Plan);
     for notice in notices {
         match notice {
-            Notice::Plan | Notice::Tokens | Notice::TrustSettings => {}
+            Notice::Plan | Notice::Tokens | Notice::TrustSettings | Notice::Unknown => {}
+            Notice::Moved(sessions) => {
+                let own = sessions.into_iter().filter(|(_, epoch, _)| *epoch == endpoint.epoch.0);
+                own.for_each(|(uid, _, session)| end_session(server, uid.0, session));
+            }
             Notice::Retry(slot, uids) => {
                 endpoint.configs.clear_failures(server, slot, &Vec::from_iter(uids.iter().map(|uid| uid.0)));
             }
@@ -119,9 +123,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
         let now = views.borrow_and_update().clone();
         let missed = may_have_missed(&std::mem::replace(&mut before, now), &before);
         if doubts {
-            [Notice::Tokens, Notice::TrustSettings, Notice::Plan]
-                .into_iter()
-                .for_each(|it| peers.publish(it));
+            peers.publish(Notice::Unknown);
         }
         let result = catch_up(&server, doubts || missed).await;
         if let (Err(error), false) = (&result, failing) {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
 use super::outgoing::{FULL_BATCH, Outgoing, merge};
+use crate::peers::{Notice, Uid};
 
 /// The longest pause between two attempts while the store fails.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -22,6 +23,14 @@ const LAST_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// What is written in one transaction.
 type Batch = Arc<[Arc<AgentWrite>]>;
+
+/// Ends a session whose agent has a later one on another server. If the agent is here after all, it is admitted again.
+pub(crate) fn end_session(server: &Server<Endpoint>, uid: InstanceUid, session: u64) {
+    if let Some(agent) = server.agents().get(uid).filter(|it| it.data().session() == session) {
+        agent.close(CloseReason::GoingAway);
+        server.end(&agent, CloseReason::GoingAway);
+    }
+}
 
 /// Writes behind.
 #[derive(Debug)]
@@ -117,14 +126,13 @@ impl WriteBehind {
         for uid in &report.unknown {
             self.let_enrol_again(*uid);
         }
-        // The agent has a later session on another server. If it is here after all, it is admitted again.
         for (uid, epoch) in &report.superseded {
-            if let Some(agent) =
-                self.server.agents().get(*uid).filter(|it| it.data().session() == epoch.session)
-            {
-                agent.close(CloseReason::GoingAway);
-                self.server.end(&agent, CloseReason::GoingAway);
-            }
+            end_session(&self.server, *uid, epoch.session);
+        }
+        // A half-open connection on the previous server would keep reporting that the agent does not answer.
+        if !report.moved.is_empty() {
+            let left = report.moved.iter().map(|(uid, epoch)| (Uid(*uid), epoch.server.0, epoch.session));
+            self.server.handler().peers.publish(Notice::Moved(left.collect()));
         }
     }
 

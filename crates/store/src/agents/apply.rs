@@ -160,6 +160,13 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
         }
         return Ok(());
     }
+    let Hot { epoch: previous, disconnected_at, .. } = stored.hot;
+    if previous.server != write.epoch.server
+        && disconnected_at.is_none()
+        && db.live.contains(previous.server.0)
+    {
+        report.moved.push((write.uid, previous));
+    }
     let mut next = stored.hot.clone();
     next.take(write);
     let went = next.disconnected_at.is_some() && stored.hot.disconnected_at.is_none();

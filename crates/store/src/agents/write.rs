@@ -89,6 +89,8 @@ pub struct WriteReport {
     pub stale: usize,
     /// Those of them whose agent has a later session on another server.
     pub superseded: Vec<(InstanceUid, SessionEpoch)>,
+    /// Sessions on other live servers that were still open when a write replaced them.
+    pub moved: Vec<(InstanceUid, SessionEpoch)>,
     /// Agents without a row: never enrolled, or forgotten since. They must enrol again.
     pub unknown: Vec<InstanceUid>,
     /// Agents that were found to be the successors of others.

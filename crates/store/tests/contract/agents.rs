@@ -16,6 +16,7 @@ const WRITTEN: WriteReport = WriteReport {
     unchanged: 0,
     stale: 0,
     superseded: Vec::new(),
+    moved: Vec::new(),
     unknown: Vec::new(),
     replaced: Vec::new(),
 };
@@ -24,6 +25,7 @@ const UNCHANGED: WriteReport = WriteReport {
     unchanged: 1,
     stale: 0,
     superseded: Vec::new(),
+    moved: Vec::new(),
     unknown: Vec::new(),
     replaced: Vec::new(),
 };
@@ -32,6 +34,7 @@ const STALE: WriteReport = WriteReport {
     unchanged: 0,
     stale: 1,
     superseded: Vec::new(),
+    moved: Vec::new(),
     unknown: Vec::new(),
     replaced: Vec::new(),
 };

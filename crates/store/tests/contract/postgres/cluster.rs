@@ -81,7 +81,9 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
     for (round, from, to) in [(1_u8, &one, &two), (2, &two, &one), (3, &one, &two)] {
         let since = 100 * i64::from(round);
         let left = from.epoch(u64::from(round));
-        assert!(written(to, to.session(1, u64::from(round) + 1, at(since))).await);
+        let report =
+            to.store.write_agents(vec![to.session(1, u64::from(round) + 1, at(since))]).await.unwrap();
+        assert_eq!((report.written, report.moved), (1, vec![(uid(1), left)]));
         let old = AgentWrite::new(uid(1), left, at(since - 1));
         for late in [
             AgentWrite { mark: Some(Mark::Disconnected(at(since + 1))), ..old.clone() },
