@@ -1,5 +1,6 @@
 """S3 servers on the loopback interface of the lab's wire, where only the control plane reaches them."""
 
+import fcntl
 import http.server
 import json
 import pathlib
@@ -22,6 +23,10 @@ class Seaweed:
     def __init__(self, world: World, lab: Lab) -> None:
         self.lab, folder = lab, world.folder / "seaweed"
         folder.mkdir()
+        # Its parts connect through sockets with fixed paths in /tmp, so only one can run at a time, in whatever namespace.
+        lock = pathlib.Path("/tmp/muster-lab-seaweedfs.lock").open("w")
+        world.later(lock.close)
+        fcntl.flock(lock, fcntl.LOCK_EX)
         identity = {"name": "lab", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
         (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         self.child = world.start("seaweed", lab.client(
@@ -41,13 +46,6 @@ class Seaweed:
         """Waits until the bucket takes objects."""
         wait_for("the bucket", lambda: BUCKET in self.request("") or self.request(BUCKET, "-X", "PUT") == "", 120, pause=0.5)
         wait_for("a first object", lambda: self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", "x") == "", 120, pause=0.5)
-
-        # Just after its start, SeaweedFS can accept an object and then fail to find its volume. Writes pick volumes at random.
-        def reads_back(text: str) -> bool:
-            self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", text)
-            return self.request(f"{BUCKET}/ready") == text
-
-        wait_for("objects to be readable", lambda: all(reads_back(f"{number:04}" * 1024) for number in range(20)), 120, pause=0.5)
 
 
 class Faulty:
