@@ -46,7 +46,9 @@ def test_cluster_deployment_survives_killed_leaders_and_streams_work_through_any
 
     def count(action):
         """Each version has three containers: a migration and two replicas."""
-        return sum(line.startswith(f"{action} ") for line in events.lines)
+        lines = [line for line in events.lines if line.startswith(f"{action} ")]
+        # Docker can report one container's exit twice. A restart still shows as another start.
+        return len(set(lines) if action == "die" else lines)
 
     def data(script):
         return host.run("sh", "-c", f"cd /var/lib/docker/volumes/*shop*data*/_data && {script}", check=False)[1].split()
