@@ -250,7 +250,10 @@ def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradua
     cluster = Deployment(world, "--drain-timeout", "5s")
     front, leader = cluster.front, cluster.until_members(cluster.servers)
     follower, other = cluster.without(leader)
-    agents = [WebSocketAgent(f"agent-{number}", front.enrolment, follower) for number in range(20)]
+    # One agent's previous connection stays open and silent, as it does when the network drops it.
+    left = WebSocketAgent("agent-0", front.enrolment, other)
+    agents = [WebSocketAgent(f"agent-{number}", front.enrolment, follower, None if number else left.uid) for number in range(20)]
+    wait_for("the previous server to end its session", lambda: left.closed_at, 20)
     until_connected(front, 20)
     path = assign(front)
     wait_for("the first revision", lambda: front.api("GET", path)["progress"]["applied"] == 20, pause=0.2)
@@ -262,12 +265,6 @@ def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradua
     until_rollout(front, path, "rolled back")
     good, bad = first[0].offers[:2]
     equal([agent.offers for agent in agents], [[good, bad, good] if agent in first else [good] for agent in agents], "offers")
-
-    # The first connection stays open, as it does when the network drops it silently.
-    left = WebSocketAgent("moving", front.enrolment, other)
-    moved = WebSocketAgent("moving", front.enrolment, leader, left.uid)
-    wait_for("the previous server to end its session", lambda: left.closed_at, 20)
-    equal(moved.closed_at, None, "the end of the new session")
 
     follower.child.signal(signal.SIGTERM)
     wait_for("the drain", lambda: all(agent.closed_at for agent in agents))
