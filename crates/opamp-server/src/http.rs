@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use opamp_proto::InstanceUid;
 
@@ -61,7 +61,8 @@ where
 
 /// The instance_uid that the request names (HTTP-21): used only when the body tells none.
 fn named_uid(headers: &HeaderMap) -> Option<InstanceUid> {
-    headers.get("opamp-instance-uid")?.to_str().ok()?.parse().ok()
+    static NAME: HeaderName = HeaderName::from_static("opamp-instance-uid");
+    headers.get(&NAME)?.to_str().ok()?.parse().ok()
 }
 
 /// 200 with the answer, packed if the client takes it (HTTP-23).

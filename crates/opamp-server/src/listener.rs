@@ -125,11 +125,10 @@ where
     let used = Arc::new(AtomicU64::new(0));
     let service = OpampService::at_its_path(shared.clone());
     let note = used.clone();
-    let answer = service_fn(move |mut request: hyper::Request<Incoming>| {
+    let answer = service_fn(move |request: hyper::Request<Incoming>| {
         note.store(clock.now().0.max(1), Ordering::Relaxed);
-        request.extensions_mut().insert(peer.clone());
         let Some(fallback) = service.fallback(request.uri().path()) else {
-            let response = service.clone().answer(request);
+            let response = service.clone().answer(request, peer.clone());
             return response.map(|response| Ok::<_, Infallible>(response.map(Either::Left))).left_future();
         };
         // A download that makes progress is not idle, however long it takes.
@@ -138,7 +137,9 @@ where
             note.store(clock.now().0.max(1), Ordering::Relaxed);
             frame
         };
-        let response = (fallback.respond)(request.into_parts().0);
+        let (mut head, _) = request.into_parts();
+        head.extensions.insert(peer.clone());
+        let response = (fallback.respond)(head);
         response
             .map(|response| Ok(response.map(|body| Either::Right(body.map_frame(touch).boxed_unsync()))))
             .right_future()

@@ -57,20 +57,20 @@ impl<H: Handler> OpampService<H> {
     }
 
     /// Answers one request.
-    pub(crate) async fn answer<B>(self, request: Request<B>) -> Response<Full<Bytes>>
+    pub(crate) async fn answer<B>(self, request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: std::fmt::Display,
     {
         let shared = self.shared.clone();
-        let response = self.try_answer(request).await;
+        let response = self.try_answer(request, peer).await;
         if let Some(reason) = Reason::of(response.status()) {
             shared.traffic.refused(reason).add(1);
         }
         response
     }
 
-    async fn try_answer<B>(self, mut request: Request<B>) -> Response<Full<Bytes>>
+    async fn try_answer<B>(self, mut request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: std::fmt::Display,
@@ -94,7 +94,6 @@ impl<H: Handler> OpampService<H> {
         {
             return unavailable(wait);
         }
-        let peer = request.extensions_mut().remove::<Arc<Peer>>().unwrap_or_default();
         let connect =
             ConnectRequest { method: request.method(), headers: request.headers(), peer: &peer, transport };
         let principal = match self.shared.handler.authenticate(&connect).await {
@@ -122,9 +121,10 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let service = self.clone();
-        Box::pin(async move { Ok(service.answer(request).await) })
+        let peer = request.extensions_mut().remove::<Arc<Peer>>().unwrap_or_default();
+        Box::pin(async move { Ok(service.answer(request, peer).await) })
     }
 }
 

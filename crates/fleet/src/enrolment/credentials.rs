@@ -1,6 +1,7 @@
 //! The enrolment tokens, in memory: every connection and every plain request is checked against them. Loaded at
 //! start and kept in step by whoever makes or revokes one. Found by SHA-256, so no secret is compared byte by byte.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -97,17 +98,17 @@ impl Credentials {
 
 /// The token of a Bearer header, or the password of a Basic one: some agents can only be given a user and a
 /// password (AUTH-1).
-pub(crate) fn presented(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn presented(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let rest = rest.trim();
     if rest.len() > 2 * MAX_TOKEN {
         return None;
     }
     if scheme.eq_ignore_ascii_case("bearer") {
-        Some(rest.to_owned())
+        Some(rest.into())
     } else if scheme.eq_ignore_ascii_case("basic") {
         let pair = String::from_utf8(base64(rest)?).ok()?;
-        Some(pair.split_once(':')?.1.to_owned())
+        Some(pair.split_once(':')?.1.to_owned().into())
     } else {
         None
     }

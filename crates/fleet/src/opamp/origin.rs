@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, uri::Authority};
+use http::header::{AUTHORIZATION, HOST};
+use http::{HeaderMap, HeaderName, uri::Authority};
 use opamp_proto::wire::TlsCertificate;
 use opamp_server::Transport;
 
 use crate::OPAMP_PATH;
+
+static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// What an agent's request said. It only ever affects offers to that agent, so it need not be trusted.
 pub(crate) struct Origin {
@@ -19,13 +23,13 @@ pub(crate) struct Origin {
 impl Origin {
     /// Copies the headers: a clone of their values would keep the connection's read buffer alive.
     pub(crate) fn of(headers: &HeaderMap) -> Arc<Self> {
-        let text = |name: &str| headers.get(name)?.to_str().ok().filter(|text| text.len() <= 1024);
-        let first = |name| text(name)?.split(',').next().map(str::trim);
-        let host = first("x-forwarded-host").or_else(|| text("host"));
+        let text = |name: &HeaderName| headers.get(name)?.to_str().ok().filter(|text| text.len() <= 1024);
+        let first = |name: &HeaderName| text(name)?.split(',').next().map(str::trim);
+        let host = first(&FORWARDED_HOST).or_else(|| text(&HOST));
         Arc::new(Self {
-            host: host.filter(|host| host.parse::<Authority>().is_ok()).unwrap_or("localhost").into(),
-            forwarded_tls: matches!(first("x-forwarded-proto"), Some("https" | "wss")),
-            authorization: text("authorization").map(Into::into),
+            host: host.unwrap_or_default().into(),
+            forwarded_tls: matches!(first(&FORWARDED_PROTO), Some("https" | "wss")),
+            authorization: text(&AUTHORIZATION).map(Into::into),
         })
     }
 
@@ -33,7 +37,9 @@ impl Origin {
     pub(crate) fn endpoint(&self, transport: Transport, tls: bool) -> String {
         let scheme = if transport == Transport::WebSocket { "ws" } else { "http" };
         let secure = if tls || self.forwarded_tls { "s" } else { "" };
-        format!("{scheme}{secure}://{}{OPAMP_PATH}", self.host)
+        // Validated here, because `of` runs for every HTTP request.
+        let host = if self.host.parse::<Authority>().is_ok() { &self.host } else { "localhost" };
+        format!("{scheme}{secure}://{host}{OPAMP_PATH}")
     }
 
     /// The bearer token that the agent presented.
