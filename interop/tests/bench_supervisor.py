@@ -6,6 +6,7 @@ Usage: python3 interop/tests/bench_supervisor.py [--quick]; the binary is MUSTER
 """
 
 import http.client
+import os
 import pathlib
 import signal
 import statistics
@@ -13,6 +14,7 @@ import sys
 import threading
 import time
 
+from muster import binary
 from supervised import PORTABLE, Supervised, fixed_port
 from world import BIN, World, wait_for
 
@@ -31,6 +33,13 @@ def send(port: int, accepted: list[float], stop: threading.Event) -> None:
         except (OSError, http.client.HTTPException):
             connection.close()
     connection.close()
+
+
+def evict(program: pathlib.Path) -> None:
+    """Drops a file from the page cache, as a reboot would. RSS counts whole cached folios, whose size depends on who read it last."""
+    with program.open("rb") as file:
+        os.fsync(file)
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 class Candidate:
@@ -77,6 +86,8 @@ class Candidate:
 
 def main() -> None:
     rounds = 5 if "--quick" in sys.argv else 25
+    evict(binary())
+    evict(BIN / "opampsupervisor")
     with World("muster") as first, World("upstream") as second:
         both = Candidate(first, upstream=False), Candidate(second, upstream=True)
         gaps = list(zip(*([candidate.gap_ms() for candidate in both] for _ in range(rounds)), strict=True))
