@@ -138,9 +138,10 @@ pub(crate) async fn advertised(config: &Config, listener: SocketAddr) -> io::Res
         return Ok(listener.to_string());
     }
     let mut ip = IpAddr::from(Ipv4Addr::LOCALHOST);
-    if let Some(database) = config.database_url.as_ref().and_then(|url| store::database_address(url.expose()))
-    {
-        let usable = tokio::net::lookup_host(database).await?.filter(|it| it.is_ipv4() || listener.is_ipv6());
+    let database = config.database_url.as_ref().and_then(|url| store::database_address(url.expose()));
+    if let Some((host, port)) = database {
+        let found = outbound::dns::addresses(&host).await?.into_iter().map(|ip| SocketAddr::new(ip, port));
+        let usable = found.filter(|it| it.is_ipv4() || listener.is_ipv6());
         let local = |to: SocketAddr| {
             let any =
                 if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };

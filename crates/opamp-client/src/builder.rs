@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::connections::routes::LocalSettings;
-use crate::dial::Way;
+use crate::dial::{TlsSetup, Way};
 use crate::events::{Events, Queue};
 use crate::flows::{self, Flows};
 use crate::headers::{FixedHeaders, HeadersProvider};
@@ -43,6 +43,7 @@ pub struct Builder {
     max_message: MessageLimit,
     max_redirects: u32,
     gzip_requests: bool,
+    builtin_resolver: bool,
     flows: flows::Options,
     allowed_hosts: Option<Vec<String>>,
 }
@@ -91,6 +92,7 @@ impl Builder {
             max_message: MessageLimit::default(),
             max_redirects: 5,
             gzip_requests: false,
+            builtin_resolver: false,
             flows: flows::Options::default(),
             allowed_hosts: None,
         }
@@ -267,17 +269,20 @@ impl Builder {
         self
     }
 
+    /// Resolves names from `/etc/hosts` and `/etc/resolv.conf` instead of through libc. Use it in a statically linked
+    /// program, where glibc can crash on the machine's NSS modules.
+    #[must_use]
+    pub fn builtin_resolver(mut self) -> Self {
+        self.builtin_resolver = true;
+        self
+    }
+
     /// Reads the stored state, starts the client's task on the present tokio runtime and returns at once: that
     /// the server is reached is an event.
     pub async fn start(self) -> Result<(Client, Events), BuildError> {
         let endpoint = Endpoint::parse(&self.url)?;
-        let tls =
-            if endpoint.is_tls() || self.max_redirects > 0 { Some(self.tls.clone().build()) } else { None };
-        // A redirect may lead to TLS; a machine without authorities only matters once it does.
-        let tls = match tls {
-            Some(Err(_)) if !endpoint.is_tls() => None,
-            other => other.transpose()?,
-        };
+        let tls = self.tls.clone();
+        let tls = if endpoint.is_tls() { TlsSetup::Built(tls.build()?) } else { TlsSetup::Deferred(tls) };
         let headers = match self.provider {
             Some(provider) => provider,
             None => Arc::new(FixedHeaders(self.fixed?)),
@@ -307,6 +312,7 @@ impl Builder {
             proxy: None,
             endpoint,
             tls,
+            builtin_resolver: self.builtin_resolver,
             headers,
             user_agent: concat!("opamp-client/", env!("CARGO_PKG_VERSION")).to_owned(),
             max_message: self.max_message.bytes(),

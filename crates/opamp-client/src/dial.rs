@@ -1,6 +1,7 @@
 //! The way to a server up to the first byte of HTTP: name, TCP, TLS. Every failure says what a person can do.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::Tls;
 use crate::endpoint::Endpoint;
 use crate::headers::HeadersProvider;
 
@@ -20,7 +22,9 @@ use crate::headers::HeadersProvider;
 #[derive(Clone)]
 pub(crate) struct Way {
     pub(crate) endpoint: Endpoint,
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub(crate) tls: TlsSetup,
+    /// Whether names are resolved without libc.
+    pub(crate) builtin_resolver: bool,
     pub(crate) headers: Arc<dyn HeadersProvider>,
     pub(crate) user_agent: String,
     /// Largest message that is read, in bytes after decompression.
@@ -34,6 +38,14 @@ pub(crate) struct Way {
     pub(crate) proxy: Option<Proxy>,
     /// The hosts that may be dialled; `None` allows all.
     pub(crate) allowed_hosts: Option<Arc<[String]>>,
+}
+
+/// The TLS configuration of a route.
+#[derive(Clone)]
+pub(crate) enum TlsSetup {
+    Built(Arc<ClientConfig>),
+    /// For a plaintext endpoint, which needs the system's CAs only if it redirects to TLS.
+    Deferred(Tls),
 }
 
 impl Way {
@@ -71,7 +83,10 @@ pub(crate) async fn dial(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, 
 }
 
 async fn handshake(way: &Way, host: &str, stream: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
-    let config = way.tls.clone().ok_or_else(|| io::Error::other(crate::InvalidTls::NoAuthority))?;
+    let config = match way.tls.clone() {
+        TlsSetup::Built(config) => config,
+        TlsSetup::Deferred(tls) => tls.build().map_err(io::Error::other)?,
+    };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
 }
@@ -83,11 +98,11 @@ async fn connect(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, String> 
         None if endpoint.is_tls() => Proxy::from_env(host, port)?,
         None => None,
     };
-    let Some(proxy) = proxy else { return connect_directly((host, port)).await.map(without_delay) };
+    let Some(proxy) = proxy else { return connect_directly(way, (host, port)).await.map(without_delay) };
     if proxy.is_socks() {
         return proxy.connect_socks().await.map(without_delay);
     }
-    let stream = match connect_directly(proxy.address()).await.map(without_delay) {
+    let stream = match connect_directly(way, proxy.address()).await.map(without_delay) {
         // PROXY-4: the proxy gets the TLS settings of the connection that it carries.
         Ok(stream) if proxy.is_tls() => {
             handshake(way, proxy.address().0, stream).await.map_err(|error| error.to_string())
@@ -103,10 +118,18 @@ fn without_delay(tcp: TcpStream) -> Box<dyn Io> {
     Box::new(tcp)
 }
 
-async fn connect_directly((host, port): (&str, u16)) -> Result<TcpStream, String> {
-    let addresses = tokio::net::lookup_host((host, port))
-        .await
-        .map_err(|error| format!("cannot resolve {host:?}: {error}"))?;
+async fn resolve(way: &Way, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    if way.builtin_resolver {
+        let found = outbound::dns::addresses(host).await.map_err(|error| error.to_string())?;
+        return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect());
+    }
+    #[allow(clippy::disallowed_methods, reason = "the default for dynamically linked users of this library")]
+    let found = tokio::net::lookup_host((host, port)).await;
+    found.map(Iterator::collect).map_err(|error| format!("cannot resolve {host:?}: {error}"))
+}
+
+async fn connect_directly(way: &Way, (host, port): (&str, u16)) -> Result<TcpStream, String> {
+    let addresses = resolve(way, host, port).await?;
     let mut last = format!("no address found for {host:?}");
     for address in addresses {
         match tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {

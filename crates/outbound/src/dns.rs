@@ -5,11 +5,14 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{LookupIpStrategy, ResolverConfig};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hyper_util::client::legacy::connect::dns::Name;
 use tokio::net::TcpStream;
 
 /// How long one of several addresses may keep us from the next.
@@ -46,6 +49,27 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
         last = io::Error::new(error.kind(), format!("cannot reach {address}: {error}"));
     }
     Err(last)
+}
+
+/// [`addresses`] as the resolver of hyper's `HttpConnector`.
+#[derive(Debug, Clone, Copy)]
+pub struct Resolver;
+
+impl tower_service::Service<Name> for Resolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        Box::pin(async move {
+            let found = addresses(name.as_str()).await?;
+            Ok(found.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect::<Vec<_>>().into_iter())
+        })
+    }
 }
 
 fn resolver() -> Result<TokioResolver, hickory_resolver::net::NetError> {

@@ -96,7 +96,8 @@ impl Proxy {
         let uri = |authority: &str| {
             format!("http://{authority}").parse::<http::Uri>().map_err(|error| failed(error.to_string()))
         };
-        let mut socks = SocksV5::new(uri(&authority(host, port))?, HttpConnector::new());
+        let tcp = HttpConnector::new_with_resolver(crate::dns::Resolver);
+        let mut socks = SocksV5::new(uri(&authority(host, port))?, tcp);
         if let Some((user, password)) = self.intercept.raw_auth() {
             socks = socks.with_auth(user.to_owned(), password.to_owned());
         }

@@ -117,7 +117,7 @@ pub(crate) fn builder(
     let (server, mut capabilities) = (&settings.server, settings.capabilities);
     let (headers, token_file) = (server.headers.clone(), server.token_file.clone());
     let mut builder = Client::builder(&server.url).tls(server.tls.clone()).storage(FileStorage::new(storage));
-    builder = builder.headers(move || {
+    builder = builder.builtin_resolver().headers(move || {
         let (mut headers, token_file) = (headers.clone(), token_file.clone());
         async move {
             if let Some((name, scheme, path)) = token_file {

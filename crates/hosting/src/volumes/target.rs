@@ -6,9 +6,9 @@ use api::volumes::{BackupTarget, SetBackupTarget};
 use axum::http::Uri;
 use futures_util::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
-use object_store::{Certificate, ClientOptions, RetryConfig};
+use object_store::{Certificate, RetryConfig};
 use serde::{Deserialize, Serialize};
-use server_base::blobs::s3::{Object, describe};
+use server_base::blobs::s3::{Object, client_options, describe};
 use server_base::http::problem::ApiError;
 use store::SealedSecret;
 use store::hosting::backups::{Record, Table};
@@ -107,7 +107,7 @@ impl TargetRecord {
         let secret = context.sealer.open(&sealed_as(&self.name), &sealed).map_err(describe)?;
         let path = format!("{}/{key}", self.location.trim_start_matches("s3://"));
         let (bucket, path) = path.split_once('/').unwrap_or_default();
-        let mut options = ClientOptions::new()
+        let mut options = client_options()
             .with_allow_http(true)
             .with_timeout_disabled()
             .with_read_timeout(Duration::from_secs(300));

@@ -8,7 +8,7 @@ use opamp_proto::wire;
 use outbound::proxy::Proxy;
 
 use super::certificate::validity;
-use crate::dial::Way;
+use crate::dial::{TlsSetup, Way};
 use crate::headers::FixedHeaders;
 use crate::{Endpoint, Tls};
 
@@ -132,9 +132,9 @@ fn secured(mut way: Way, tls: Tls, proxy: Option<&wire::ProxyConnectionSettings>
         way.check_host(proxy.address().0)?;
         way.proxy = Some(proxy);
     }
-    way.tls = match tls.build() {
-        Err(crate::InvalidTls::NoAuthority) if !way.endpoint.is_tls() => None,
-        built => Some(built.map_err(|error| error.to_string())?),
+    way.tls = match tls.clone().build() {
+        Err(crate::InvalidTls::NoAuthority) if !way.endpoint.is_tls() => TlsSetup::Deferred(tls),
+        built => TlsSetup::Built(built.map_err(|error| error.to_string())?),
     };
     Ok(way)
 }

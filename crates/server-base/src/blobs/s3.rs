@@ -3,14 +3,16 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::client::{DnsFuture, DnsResolver};
 use object_store::path::Path as ObjectPath;
-use object_store::{ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{ClientConfigKey, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::io::AsyncReadExt;
 
 const PART: u64 = 8 << 20;
@@ -18,6 +20,21 @@ const MAX_PARTS: u64 = 10_000;
 
 /// A stream of a file's bytes.
 pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
+
+/// Default client options, with DNS resolution that does not use libc.
+pub fn client_options() -> ClientOptions {
+    ClientOptions::new().with_dns_resolver(Arc::new(Resolver))
+}
+
+#[derive(Debug)]
+struct Resolver;
+
+impl DnsResolver for Resolver {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let host = host.to_owned();
+        Box::pin(async move { Ok(outbound::dns::addresses(&host).await?) })
+    }
+}
 
 /// A key prefix in a bucket.
 #[derive(Clone)]
@@ -36,7 +53,15 @@ impl Bucket {
     /// A client configured by the `AWS_*` variables. It does not connect yet.
     pub(super) fn from_env(bucket: &str, prefix: &str) -> io::Result<Self> {
         let client = AmazonS3ConfigKey::Client;
-        let builder = AmazonS3Builder::from_env();
+        // `AmazonS3Builder::from_env` cannot be given a resolver without losing the client options that it read.
+        let mut builder = AmazonS3Builder::new().with_client_options(client_options());
+        for (name, value) in std::env::vars_os() {
+            if let Some((name, value)) = name.to_str().filter(|it| it.starts_with("AWS_")).zip(value.to_str())
+                && let Ok(key) = name.to_ascii_lowercase().parse()
+            {
+                builder = builder.with_config(key, value);
+            }
+        }
         check_settings(&builder).map_err(io::Error::other)?;
         let s3 = builder
             .with_bucket_name(bucket)

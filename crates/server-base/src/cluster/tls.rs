@@ -8,6 +8,7 @@ use axum::body::Body;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use outbound::dns::Resolver;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
@@ -32,7 +33,7 @@ pub struct TlsError(#[source] Box<dyn std::error::Error + Send + Sync>);
 #[derive(Debug)]
 pub(super) struct Transport {
     pub(super) server: Arc<ServerConfig>,
-    pub(super) client: Client<HttpsConnector<HttpConnector>, Body>,
+    pub(super) client: Client<HttpsConnector<HttpConnector<Resolver>>, Body>,
 }
 
 impl Transport {
@@ -63,7 +64,7 @@ impl Transport {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
 
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(Resolver);
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
