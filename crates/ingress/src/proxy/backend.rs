@@ -159,6 +159,7 @@ async fn open(address: SocketAddr, kind: Kind) -> Result<Sender, BoxError> {
         socket.set_tcp_keepalive(&keepalive.with_time(Duration::from_secs(15)))?;
     } else {
         socket.set_tcp_keepalive(&keepalive.with_time(DEAD_AFTER / 2))?;
+        #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(DEAD_AFTER))?;
     }
     if kind == Kind::Multiplexed {

@@ -70,7 +70,8 @@ impl Drop for Listener {
 
 /// Accepted sockets inherit the options.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
@@ -79,6 +80,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_tcp_keepalive(
         &TcpKeepalive::new().with_time(SEND_TIMEOUT / 2).with_interval(SEND_TIMEOUT / 8),
     )?;
+    #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(SEND_TIMEOUT))?;
     socket.bind(&address.into())?;
     socket.listen(4096)?;

@@ -1,7 +1,7 @@
 //! Serves a file blob over HTTP, with range requests (RFC 9110, section 14) and bounded memory.
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
@@ -9,7 +9,6 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use futures_util::TryStreamExt;
-use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::files::{FileBlobs, is_digest, key};
 use super::s3::Object;
@@ -94,13 +93,17 @@ fn stream(file: File, range: Range<u64>) -> Body {
     }))
 }
 
-/// Reads 1 to `length` bytes: directly if they are in the page cache, otherwise on a blocking thread.
+/// Reads 1 to `length` bytes: directly if they are in Linux's page cache, otherwise on a blocking thread.
 async fn read(file: File, offset: u64, length: usize) -> io::Result<(File, Vec<u8>)> {
     let mut chunk = vec![0; length];
-    let cached = preadv2(&file, &mut [IoSliceMut::new(&mut chunk)], offset, ReadWriteFlags::NOWAIT);
-    if let Ok(count @ 1..) = cached {
-        chunk.truncate(count);
-        return Ok((file, chunk));
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        let cached = preadv2(&file, &mut [io::IoSliceMut::new(&mut chunk)], offset, ReadWriteFlags::NOWAIT);
+        if let Ok(count @ 1..) = cached {
+            chunk.truncate(count);
+            return Ok((file, chunk));
+        }
     }
     tokio::task::spawn_blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| (file, chunk)))
         .await?
