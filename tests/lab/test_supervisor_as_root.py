@@ -48,6 +48,18 @@ def test_sec_3_sec_4_sec_21_sec_22_supervisor_and_downloaded_code_run_unprivileg
     check("refusing to run downloaded packages as root" in refused.stderr, f"a takeover from root: {refused.stderr}")
 
 
+def test_supervisor_resolves_its_server_without_the_machines_nss_modules(world):
+    generic = {"mode": "generic", "executable": script(world.folder / "program", "exec sleep 600"), "config_files": []}
+    agent = Supervised(world, {"agent": generic}, start=False)
+    agent.file.write_text(agent.file.read_text().replace("//127.0.0.1:", "//localhost:"))
+    check("//localhost:" in agent.file.read_text(), "the endpoint has a host name")
+    nsswitch = world.folder / "nsswitch.conf"
+    nsswitch.write_text("hosts: missing\n")
+    isolated = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/nsswitch.conf && exec "$@"', nsswitch]
+    agent.child = world.start("supervisor", [*isolated, binary(), "supervisor", "--config", agent.file, "--user", "0"])
+    agent.latest("health", lambda it: it.get("healthy"))
+
+
 def configured(plane, count):
     """Assigns a pipeline, and returns the agents once this many run it."""
     body = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}}"
