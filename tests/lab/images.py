@@ -25,7 +25,7 @@ echo 'opening the database'
 echo 'cannot open the database: no such host' >&2
 exit 3
 """
-HEALTH = {"Test": ["CMD-SHELL", "wget -q -O /dev/null http://127.0.0.1/healthz"], "Interval": 10**9, "Timeout": 2 * 10**9, "Retries": 3}
+HEALTH = {"Test": ["CMD-SHELL", "wget -q -O /dev/null http://127.0.0.1/healthz"], "Interval": 10**9, "Retries": 3}
 SERVE = ["/bin/httpd", "-f", "-vv", "-p", "80", "-h", "/www"]
 
 

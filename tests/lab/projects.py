@@ -11,7 +11,6 @@ WELL = """\
     healthcheck:
       test: [CMD-SHELL, "wget -q -O /dev/null http://127.0.0.1/healthz"]
       interval: 1s
-      timeout: 2s
       retries: 3
       start_period: 1s
     stop_grace_period: 2s
@@ -52,7 +51,6 @@ services:
     healthcheck:
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:5432/id"]
       interval: 1s
-      timeout: 2s
       retries: 3
     stop_grace_period: 1s
 {services}
