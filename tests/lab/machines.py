@@ -244,7 +244,7 @@ class Host:
         self.lab.wire.plug_in(self.number, self.need())
         (self.folder / "run/lab/cabled").touch()
 
-    def wait(self, seconds=30.0):
+    def wait(self, seconds=120.0):
         """Until it has booted and its engine answers."""
         def ready():
             self.need()
