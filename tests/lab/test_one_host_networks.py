@@ -103,7 +103,9 @@ def test_r68_what_goes_back_stands_in_the_network_of_the_others_which_is_interna
     ground = Ground(world, engine)
     ground.plane.deployed("x", two("internal: true"))
     wait_for("the database", ground.db_answers, 20)
-    code, said = ground.plane.deploy("x", two("", db="sleep 1; exit 3"))
+    # Without a health check, a loaded engine can report the exit after the replica has counted as ready.
+    failing = two("", db="sleep 1; exit 3").replace("    volumes:", "    healthcheck: {test: 'false', interval: 1s}\n    volumes:")
+    code, said = ground.plane.deploy("x", failing)
     check(code != 0, f"what exits was deployed: {said}")
     wait_for("the database again", ground.db_answers, 20)
     wait_for("a closed network", lambda: not ground.reaches_out("web") and not ground.reaches_out("db"), 20)
