@@ -1,18 +1,48 @@
 //! What published ports need besides our table: ready backends, accept rules in iptables, and conntrack cleanup.
 //! Also notices when Docker's own rules have been flushed.
 
+use std::time::Duration;
+
 use host_drivers::nft::{Backend, DockerFirewall, NftError, UdpRoutes, delete_closed_connections};
 use host_proto::desired::{DesiredState, Protocol, Section};
 use host_proto::report::{HealthState, ItemResult};
 use reconcile::firewall::PublishedPort;
 use reconcile::{Actual, Container, ContainerState};
+use tokio::sync::oneshot;
 
 use super::{Net, failed};
 use crate::link::chain;
 
 const DOCKER_RULES_MISSING: &str = "flushed by another program, so containers have no outbound network; run `systemctl restart docker` on the host";
 
+/// Shorter than TCP's first retransmission, so that a dropped SYN is dropped only once.
+const RECHECK_RULES: Duration = Duration::from_millis(250);
+
 impl Net {
+    /// Runs [`Net::firewall`] concurrently with an engine request, and keeps the accept rules in place until that ends.
+    /// A starting engine accepts requests, but answers them only after it has rewritten its rules.
+    pub(crate) async fn firewall_during<T>(
+        &mut self,
+        state: Option<&DesiredState>,
+        request: impl Future<Output = T>,
+    ) -> (T, Result<Vec<ItemResult>, String>) {
+        let (pending, mut answered) = oneshot::channel::<()>();
+        let request = async {
+            let answer = request.await;
+            drop(pending);
+            answer
+        };
+        let firewall = async {
+            let result = self.firewall(state).await;
+            while tokio::time::timeout(RECHECK_RULES, &mut answered).await.is_err() {
+                // `serve` reports a lasting failure.
+                self.open_iptables(state).await;
+            }
+            result
+        };
+        tokio::join!(request, firewall)
+    }
+
     /// Takes stopped and unhealthy containers out of the DNAT rules, without waiting for the control plane.
     /// `gateway_by_name`: the engine gives a container its default route on the network whose name sorts first.
     pub(crate) async fn observe(

@@ -47,10 +47,8 @@ impl Worker {
         let recent = look.recent;
         let state = self.wanted.as_ref().map(|wanted| wanted.state.clone());
         // The firewall follows from the state alone, so it need not wait for the look.
-        let (mut actual, firewall) = tokio::join!(
-            self.parts.engines.observe(state.as_ref(), &look),
-            self.parts.net.firewall(state.as_deref()),
-        );
+        let observe = self.parts.engines.observe(state.as_ref(), &look);
+        let (mut actual, firewall) = self.parts.net.firewall_during(state.as_deref(), observe).await;
         self.take_in(&actual, look);
         let state = self.adopt(&mut actual).or(state);
         let now = self.parts.clock.now();

@@ -11,7 +11,7 @@ const FORWARDED: &[&str] = &[
 ];
 /// DNS queries and connections to netd's proxy.
 const LOCAL: &[&str] = &["-i mst+ -m comment --comment muster -j ACCEPT"];
-/// The copy in DOCKER-USER stays ahead of Docker's drops when Docker restarts and reorders FORWARD. The copy in FORWARD
+/// The copy in DOCKER-USER stays ahead of Docker's drops once a restarted Docker has reordered FORWARD. The copy in FORWARD
 /// covers packets that leave DOCKER-USER by an operator's RETURN, and engines without that chain.
 const CHAINS: &Chains = &[("DOCKER-USER", FORWARDED), ("FORWARD", FORWARDED), ("INPUT", LOCAL)];
 
@@ -140,16 +140,22 @@ fn edits(listing: &str, chains: &Chains, wanted: bool) -> Vec<String> {
         let (present, others): (Vec<&str>, Vec<&str>) =
             all.iter().partition(|rule| rule.ends_with("--comment muster -j ACCEPT"));
         let find = |rule: &str| others.iter().position(|other| *other == rule);
+        // While Docker 28 starts, its drop rules precede DOCKER-USER. It moves that jump back only when it is ready.
+        let overtaken = find("-j DOCKER-FORWARD").filter(|at| wanted && Some(*at) < find("-j DOCKER-USER"));
         let position = match chain {
             "DOCKER-USER" if !listing.lines().any(|line| line == "-N DOCKER-USER") => continue,
             "DOCKER-USER" => find("-j RETURN").unwrap_or(others.len()),
-            "FORWARD" => find("-j DOCKER-USER").map_or(0, |jump| jump + 1),
+            "FORWARD" => overtaken.or(find("-j DOCKER-USER")).map_or(0, |jump| jump + 1),
             _ => all.iter().position(|rule| ours.contains(rule)).unwrap_or(0),
         };
-        if wanted && present == ours && all[position..].starts_with(ours) {
+        if wanted && overtaken.is_none() && present == ours && all[position..].starts_with(ours) {
             continue;
         }
         edits.extend(present.iter().map(|rule| format!("-D {chain} {rule}")));
+        if overtaken.is_some() {
+            edits.push(format!("-D {chain} -j DOCKER-USER"));
+            edits.push(format!("-I {chain} {position} -j DOCKER-USER"));
+        }
         if wanted {
             edits.extend(ours.iter().zip(position + 1..).map(|(rule, at)| format!("-I {chain} {at} {rule}")));
         }
@@ -182,6 +188,27 @@ mod tests {
                 "-I INPUT 1 -i"
             ]
         );
+    }
+
+    #[test]
+    fn docker_user_is_moved_ahead_of_a_starting_engines_rules() {
+        let listing = format!(
+            "-A FORWARD -j other\n-A FORWARD -j DOCKER-FORWARD\n-A FORWARD -j DOCKER-USER\n\
+             -A FORWARD {}\n-A FORWARD {}\n-A INPUT {}\n",
+            FORWARDED[0], FORWARDED[1], LOCAL[0]
+        );
+        assert_eq!(
+            heads(&listing, true),
+            [
+                "-D FORWARD -o",
+                "-D FORWARD -i",
+                "-D FORWARD -j DOCKER-USER",
+                "-I FORWARD 2 -j DOCKER-USER",
+                "-I FORWARD 3 -o",
+                "-I FORWARD 4 -i"
+            ]
+        );
+        assert_eq!(heads(&listing, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
     }
 
     #[test]
