@@ -37,7 +37,7 @@ class Machine:
         planes.join_with(self.host, command)
 
     def file(self, version):
-        return projects.page(version, replicas=2, extra=SOON)
+        return projects.page(version, replicas=2, extra=SOON if version == "none" else "")
 
     def visit(self, path):
         """Until each of the replicas was asked; they take turns."""

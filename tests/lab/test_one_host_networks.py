@@ -41,7 +41,7 @@ def two(top, db="echo ok >/d/x; exec httpd -f -p 80 -h /d", web="100000"):
     stop_grace_period: 0s
     networks: [back]
     volumes: ['d:/d']
-    x-muster: {{update_order: stop_first, deadline: 8s}}
+    x-muster: {{update_order: stop_first}}
 networks: {{back: {{{top}}}}}
 volumes: {{d: {{}}}}
 """
@@ -105,7 +105,7 @@ def test_r68_what_goes_back_stands_in_the_network_of_the_others_which_is_interna
     wait_for("the database", ground.db_answers, 20)
     # Without a health check, a loaded engine can report the exit after the replica has counted as ready.
     failing = two("", db="sleep 1; exit 3").replace("    volumes:", "    healthcheck: {test: 'false', interval: 1s}\n    volumes:")
-    code, said = ground.plane.deploy("x", failing)
+    code, said = ground.plane.deploy("x", failing.replace("stop_first", "stop_first, deadline: 8s"))
     check(code != 0, f"what exits was deployed: {said}")
     wait_for("the database again", ground.db_answers, 20)
     wait_for("a closed network", lambda: not ground.reaches_out("web") and not ground.reaches_out("db"), 20)
