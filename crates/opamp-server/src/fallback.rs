@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -16,5 +17,6 @@ type Responding = Pin<Box<dyn Future<Output = Response<FallbackBody>> + Send>>;
 /// A path prefix and its handler.
 pub(crate) struct Fallback {
     pub(crate) prefix: String,
-    pub(crate) respond: Box<dyn Fn(request::Parts) -> Responding + Send + Sync>,
+    /// Wrapped because `Server` is `UnwindSafe` in the public API.
+    pub(crate) respond: AssertUnwindSafe<Box<dyn Fn(request::Parts) -> Responding + Send + Sync>>,
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ impl<H: Handler> Server<H> {
     {
         self.shared.fallback.get_or_init(|| Fallback {
             prefix: prefix.into(),
-            respond: Box::new(move |request| Box::pin(respond(request))),
+            respond: AssertUnwindSafe(Box::new(move |request| Box::pin(respond(request)))),
         });
     }
 
@@ -121,7 +122,11 @@ impl<H: Handler> Server<H> {
         limit: usize,
         accept: impl Fn(&Self, &http::HeaderMap) -> Result<UploadSink, UploadRefusal> + Send + Sync + 'static,
     ) {
-        self.shared.upload.get_or_init(|| Upload { path: path.into(), limit, accept: Box::new(accept) });
+        self.shared.upload.get_or_init(|| Upload {
+            path: path.into(),
+            limit,
+            accept: AssertUnwindSafe(Box::new(accept)),
+        });
     }
 
     pub(crate) const fn of(shared: Arc<Shared<H>>) -> Self {
