@@ -99,6 +99,7 @@ export const SCREENS = [
   ['new-configuration', async (page) => (await open(page, '/new-config'), await page.getByLabel('Name', { exact: true }).waitFor())],
   ['assignments', async (page) => (await open(page, '/assignments'), await rows(page))],
   ['assign', async (page) => (await open(page, '/new-assignment?config=gateway&selector=tier%3Dworker&priority=10'), await rows(page)), { whole: true }],
+  ['assign-all', async (page) => (await open(page, '/new-assignment?config=node'), await rows(page))],
   ['assign-completion', async (page) => {
     await open(page, '/new-assignment?config=node');
     await rows(page);
