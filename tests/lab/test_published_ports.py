@@ -2,15 +2,17 @@
 
 import contextlib
 import json
+import re
 import resource
 import socket
+import subprocess
 
 import projects
 import sockets
 import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT
-from world import World, check, equal, wait_for
+from world import ROOT, World, check, equal, wait_for
 
 PORT = projects.ADMIN_PORT
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
@@ -172,6 +174,39 @@ def test_dns_and_published_ports_work_behind_default_ufw_and_obey_docker_user(wo
     check(sees_client(ground), "a client that DOCKER-USER lets pass")
     host.run("muster", "agent", "leave", "--yes", "--remove-containers")
     check("muster" not in host.run("iptables", "-S")[1], "leave removes our rules")
+
+
+@on_each_engine
+def test_the_port_restriction_of_the_guide_holds_over_ipv4_ipv6_and_the_proxy(world: World, engine: str) -> None:
+    ground = OneHost(world, engine, hosts=2)
+    host, friend = ground.hosts
+    ground.plane.deployed("page", projects.page())
+    ground.plane.deployed("other", projects.page("v2", "other", "8082"))
+    guide = (ROOT / "docs/guide/restrict-ports.md").read_text()
+    steps = re.search(r"```sh\n(.*?)```", guide, re.S)[1]
+    for example, actual in (("8080", str(PORT)), ("192.0.2.0/24", friend.ip), ("2001:db8::/32", f"fd50:50::{friend.number}")):
+        steps = steps.replace(example, actual)
+    addresses = (host.ip, f"[{ground.ipv6}]")
+
+    def served(command, port: int = PORT) -> list[bool]:
+        curl = ("curl", "-sf", "--noproxy", "*", "--connect-timeout", "2")
+        return [subprocess.run(command(*curl, f"http://{it}:{port}/"), capture_output=True, check=False).returncode == 0 for it in addresses]
+
+    def is_restricted(path: str) -> None:
+        wait_for(f"an allowed client through {path}", lambda: all(served(friend.command)), 30)
+        equal(served(ground.lab.client), [False, False], f"another client over IPv4 and IPv6 through {path}")
+        wait_for(f"another port through {path}", lambda: all(served(ground.lab.client, 8082)), 30)
+
+    wait_for("the open port", lambda: all(served(ground.lab.client)), 30)
+    # The second run replaces the rules of the first.
+    for _ in range(2):
+        host.run("sh", "-ec", steps)
+    is_restricted("DNAT")
+    for address in ("127.0.0.1", host.ip):
+        equal(host.run("busybox", *fetch(f"{address}:{PORT}"))[1], "v1\n", f"from the host at {address}")
+    equal(ground.inside("other", "web", *fetch(f"{host.ip}:{PORT}")), "v1\n", "from a replica")
+    host.run("sh", "-ec", f"systemctl stop {AGENT}; nft delete table inet muster")
+    is_restricted("the proxy")
 
 
 def test_published_ports_and_compose_names_work_on_a_user_chosen_subnet(world: World) -> None:
