@@ -19,7 +19,7 @@ def binary():
 
 
 def released_binary():
-    """The binary of the last release, which `make test-full` builds."""
+    """The binary of the oldest release, which `make test-full` builds."""
     check(os.environ.get("MUSTER_RELEASED_BIN"), "MUSTER_RELEASED_BIN is not set; tools/build-released builds the binary")
     return pathlib.Path(os.environ["MUSTER_RELEASED_BIN"])
 

@@ -1,4 +1,4 @@
-"""Reads a binary's public interfaces (CLI, metrics, OpenAPI) and finds what breaks users of the last release."""
+"""Reads a binary's public interfaces (CLI, metrics, OpenAPI) and finds what breaks users of a release."""
 
 import re
 import subprocess
@@ -9,6 +9,8 @@ from muster import Muster, binary
 from world import ROOT
 
 FIXTURES = ROOT / "tests/compat"
+# Oldest first. Each has a directory in FIXTURES.
+RELEASES = (FIXTURES / "releases").read_text().split()
 Json = dict[str, Any]
 
 

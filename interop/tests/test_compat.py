@@ -1,4 +1,4 @@
-"""The CLI and the HTTP API still offer everything that the last release did (tests/compat)."""
+"""The CLI and the HTTP API still offer everything that each release did (tests/compat)."""
 
 import gzip
 import json
@@ -8,18 +8,22 @@ from muster import Muster
 from world import check, equal
 
 
-def released_api():
-    return json.loads(gzip.decompress((surface.FIXTURES / "openapi.json.gz").read_bytes()))
+def released_api(release=surface.RELEASES[0]):
+    return json.loads(gzip.decompress((surface.FIXTURES / release / "openapi.json.gz").read_bytes()))
 
 
 def test_compat_released_commands_flags_and_variables_exist(world):
-    released = set(gzip.decompress((surface.FIXTURES / "cli.txt.gz").read_bytes()).decode().splitlines())
-    check("muster agents list --token= $MUSTER_TOKEN" in released, "the fixture covers subcommands")
-    equal(sorted(released - set(surface.cli())), [], "removed from the CLI")
+    current = set(surface.cli())
+    for release in surface.RELEASES:
+        released = set(gzip.decompress((surface.FIXTURES / release / "cli.txt.gz").read_bytes()).decode().splitlines())
+        check("muster agents list --token= $MUSTER_TOKEN" in released, "the fixture covers subcommands")
+        equal(sorted(released - current), [], f"removed from the CLI since {release}")
 
 
 def test_compat_the_api_serves_released_clients(world):
-    equal(surface.api_breaks(released_api(), Muster(world).api("GET", "/api/v1/openapi.json")), [], "breaking changes")
+    current = Muster(world).api("GET", "/api/v1/openapi.json")
+    for release in surface.RELEASES:
+        equal(surface.api_breaks(released_api(release), current), [], f"breaking changes since {release}")
 
 
 def test_compat_api_comparison_tells_breaking_changes_from_additions(world):

@@ -1,14 +1,17 @@
-"""Records the fixtures of tests/compat from a running server, host and agent. Run it through tests/compat/generate."""
+"""Records a release's fixtures from a running server, host and agents. Run it through tests/compat/generate."""
 
 import gzip
 import json
 import pathlib
 import shutil
 import subprocess
+import sys
 import tarfile
+from collections.abc import Iterable
 
 import peers
 import projects
+import released_stores
 import surface
 from grounds import OneHost
 from plane import AGENT, Plane
@@ -26,6 +29,15 @@ LISTS = {
     "tokens": ("id", "label"),
     "users": ("name", "role"),
 }
+# The same for API routes. The oldest release has no record of these.
+ROUTES = {
+    "backups": ("id", "project", "volume", "sha256", "state"),
+    "config-secrets": ("name", "version"),
+    "connections": ("name", "revision"),
+    "images": ("digest", "repository", "tags"),
+    "packages": ("name", "type"),
+    "registries": ("registry", "username"),
+}
 
 
 def cli(plane: Plane, *argv: str, text: str = "") -> str:
@@ -36,10 +48,11 @@ def cli(plane: Plane, *argv: str, text: str = "") -> str:
     return done.stdout
 
 
-def inventory(plane: Plane) -> dict[str, list[list[str]]]:
+def inventory(plane: Plane, nouns: Iterable[str]) -> dict[str, list[list[str]]]:
     found = {}
-    for noun, fields in LISTS.items():
-        listed = json.loads(cli(plane, noun, "list", "-o", "json"))
+    for noun in nouns:
+        fields = (LISTS | ROUTES)[noun]
+        listed = json.loads(cli(plane, noun, "list", "-o", "json")) if noun in LISTS else plane.api("GET", f"/api/v1/{noun}")
         items = listed["items"] if isinstance(listed, dict) else listed
         found[noun] = sorted([item[field] for field in fields] for item in items)
     return found
@@ -59,12 +72,12 @@ def save_context(plane: Plane) -> None:
     file.write_text(file.read_text().replace(context["token"], token))
 
 
-def write(name: str, text: str) -> None:
+def write(file: pathlib.Path, text: str) -> None:
     data = f"{text}\n".encode()
-    (surface.FIXTURES / name).write_bytes(gzip.compress(data, mtime=0) if name.endswith(".gz") else data)
+    file.write_bytes(gzip.compress(data, mtime=0) if file.suffix == ".gz" else data)
 
 
-def record(world: World) -> None:
+def record(world: World, fixtures: pathlib.Path) -> None:
     ground = OneHost(world)
     plane = ground.plane
     plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
@@ -73,11 +86,19 @@ def record(world: World) -> None:
     plane.api("POST", "/api/v1/assignments", {"config": "web", "selector": "service.name=web"})
     plane.until("web", "to apply its configuration", lambda it: it["config"]["state"] == "in sync")
     save_context(plane)
+    released_stores.record_hosting(plane)
+    revoked_token = released_stores.record_fleet(plane)
 
-    write("cli.txt.gz", "\n".join(surface.cli()))
-    write("metrics.txt", "\n".join(sorted(surface.metrics(plane))))
-    write("openapi.json.gz", json.dumps(plane.api("GET", "/api/v1/openapi.json")))
-    (world.folder / "expected.json").write_text(json.dumps({"credentials": plane.first, "inventory": inventory(plane)}))
+    write(fixtures / "cli.txt.gz", "\n".join(surface.cli()))
+    write(fixtures / "metrics.txt", "\n".join(sorted(surface.metrics(plane))))
+    write(fixtures / "openapi.json.gz", json.dumps(plane.api("GET", "/api/v1/openapi.json")))
+    expected = {
+        "credentials": plane.first,
+        "inventory": inventory(plane, LISTS | ROUTES),
+        "revoked_token": revoked_token,
+        "volume_content": ground.inside("shop", "db", "cat", "/data/id"),
+    }
+    (world.folder / "expected.json").write_text(json.dumps(expected))
     agent.stop()
     ground.host.run("systemctl", "stop", AGENT)
     plane.backup("backup")
@@ -85,11 +106,15 @@ def record(world: World) -> None:
     (world.folder / "host").mkdir()
     for file in HOST_FILES:
         shutil.copy(ground.host.path(file), world.folder / "host" / pathlib.Path(file).name)
-    with tarfile.open(surface.FIXTURES / "state.tar.gz", "w:gz") as archive:
-        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "expected.json"):
+    with tarfile.open(fixtures / "state.tar.gz", "w:gz") as archive:
+        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "edge", "supervisor", "expected.json"):
+            archive.add(world.folder / name, name)
+        # The migration marks the data directory, so it comes after that is archived.
+        released_stores.record_postgres(plane)
+        for name in ("postgres.sql", "blob-store"):
             archive.add(world.folder / name, name)
 
 
 if __name__ == "__main__":
     with World("fixtures") as scratch:
-        record(scratch)
+        record(scratch, pathlib.Path(sys.argv[1]))

@@ -1,20 +1,40 @@
-"""Everything that the last release stored (tests/compat/state.tar.gz) works with the binary under test."""
+"""Everything that each release stored (tests/compat/*/state.tar.gz) works with the binary under test."""
 
+import functools
 import json
 import pathlib
+import re
 import subprocess
+import time
 
+import high_availability
 import projects
+import released_stores as stores
 import surface
+import wire
 from grounds import lab
 from muster import binary
 from plane import Plane
 from released_state import HOST_FILES, inventory, start_agent
 from world import check, equal, wait_for
 
+# The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
+WITH_STORES = surface.RELEASES[1:]
 
-def unpack(world):
-    subprocess.run(["tar", "-xf", surface.FIXTURES / "state.tar.gz", "-C", world.folder], check=True)
+
+def for_releases(releases):
+    """Runs the test once for each release, which it gets as its second argument."""
+    def decorate(function):
+        function.variants = [functools.partial(function, release=release) for release in releases]
+        for variant in function.variants:
+            variant.__name__ = f"{function.__name__} ({variant.keywords['release']})"
+        return function
+
+    return decorate
+
+
+def unpack(world, release):
+    subprocess.run(["tar", "-xf", surface.FIXTURES / release / "state.tar.gz", "-C", world.folder], check=True)
     return json.loads((world.folder / "expected.json").read_text())
 
 
@@ -23,15 +43,53 @@ def start_server(world, ground, expected, *flags):
     plane = Plane(world, ground, ["--agent-expiry", "0", *flags])
     equal(plane.first, {}, "newly generated credentials")
     plane.first = expected["credentials"]
-    equal(inventory(plane), expected["inventory"], "stored objects")
+    equal(inventory(plane, expected["inventory"]), expected["inventory"], "stored objects")
     start_agent(plane)
     agent = plane.until("web", "to reconnect", lambda it: (it["state"], it["config"]["state"]) == ("connected", "in sync"), 60)
-    equal([[agent["instance_uid"], "web"]], expected["inventory"]["agents"], "the agent's identity")
+    same_identity(agent, expected)
     return plane
 
 
-def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world):
-    expected, ground = unpack(world), lab(world, 1)
+def cache_starts_replicas(world):
+    """The agent restores only the networks from a cache that is older than 30 days. This leaves an hour's margin."""
+    saved_at = int(re.search(rb'"saved_at_s":(\d+)', (world.folder / "host/state.cache").read_bytes())[1])
+    return time.time() - saved_at < 30 * 86400 - 3600
+
+
+def same_identity(agent, expected):
+    recorded = [uid for uid, name in expected["inventory"]["agents"] if name == agent["name"]]
+    equal([agent["instance_uid"]], recorded, f"the identity of {agent['name']}")
+
+
+def check_blobs_and_secrets(plane):
+    """Pulls the image. New agents, which have nothing stored, get the package and the secret."""
+    equal(stores.registry(plane, "GET", "manifests/1"), stores.manifest(), "the manifest")
+    for blob in (stores.IMAGE_CONFIG, stores.LAYER):
+        equal(stores.registry(plane, "GET", f"blobs/{stores.digest(blob)}"), blob, "a blob of the image")
+    agent = stores.start_edge(plane, plane.enrolment, "new-edge")
+    supervisor = stores.start_supervisor(plane.world, plane.lab, plane.enrolment, "new-supervisor")
+    agent.event("package", where=lambda it: it["status"] == "INSTALLED")
+    equal((plane.world.folder / "new-edge/packages/tool/current/tool").read_bytes(), stores.PACKAGE, "the package")
+    stores.until_loaded(plane.world, "new-supervisor")
+    agent.stop()
+    supervisor.stop()
+
+
+def check_volumes(plane, host, expected):
+    """The host is a new machine, so the uploaded file and the volume's content can only come from the server."""
+    def read(service, path):
+        found = host.engine.containers(label=[f"muster.service_name={service}"], status=["running"])
+        return [host.run("docker", "exec", it["Id"], "cat", path)[1] for it in found]
+
+    plane.must("services", "scale", "site/box=1", "--yes")
+    equal(read("box", "/page.txt"), [stores.PAGE], "the uploaded file")
+    plane.must("volumes", "restore", "shop/data", "--yes")
+    equal(read("db", "/data/id"), [expected["volume_content"]], "the restored volume")
+
+
+@for_releases(surface.RELEASES)
+def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
+    expected, ground = unpack(world, release), lab(world, 1)
     ground.load()
     host = ground.host(1)
     for file in HOST_FILES:
@@ -44,27 +102,66 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     def secret(container):
         return host.run("docker", "exec", container, "cat", "/run/secrets/db_password")[1]
 
-    # No server runs yet, so these containers can only come from the cache.
+    # No server runs yet, so networks and containers can only come from the cache.
     world.start("host", host.command(binary(), "agent", "run"))
-    wait_for("the cached project", lambda: set(running()) == {"web", "worker", "db"}, pause=0.3)
+    wait_for("the cached networks", lambda: sum("muster.project" in (it["Labels"] or {}) for it in host.engine.networks()) >= 2, pause=0.3)
+    if cache_starts_replicas(world):
+        wait_for("the cached project", lambda: set(running()) == {"web", "worker", "db"}, pause=0.3)
+        equal(secret(running()["db"]), projects.PASSWORD, "the secret from the cache")
     before = running()
-    equal(secret(before["db"]), projects.PASSWORD, "the secret from the cache")
 
     plane = start_server(world, ground, expected)
     plane.until_host(host.name, "online", 120)
+    wait_for("the project", lambda: set(running()) == {"web", "worker", "db"}, pause=0.3)
     plane.must("services", "scale", "shop/worker=2", "--yes")
     workers = [it["Id"] for it in host.engine.containers(label=["muster.service_name=worker"])]
     equal([secret(worker) for worker in workers], [projects.PASSWORD] * 2, "the secret from the database")
     check(set(before.values()) <= {*running().values(), *workers}, "the upgraded server replaces no container")
-    released = set((surface.FIXTURES / "metrics.txt").read_text().splitlines())
+    released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
     wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
+    if release in WITH_STORES:
+        check_volumes(plane, host, expected)
 
 
-def test_compat_released_backup_restores_with_its_key_file(world):
-    expected, data = unpack(world), world.folder / "plane-data"
+@for_releases(WITH_STORES)
+def test_compat_released_blob_store_supervisor_storage_and_client_packages_and_connection(world, release):
+    expected, ground = unpack(world, release), lab(world, 1, "none")
+    # No server runs yet, so the configuration can only come from the supervisor's storage.
+    stores.start_supervisor(world, ground, expected["credentials"]["enrolment_token"])
+    stores.until_loaded(world)
+    plane = start_server(world, ground, expected)
+    check_blobs_and_secrets(plane)
+
+    # Only the stored connection settings have a token that works.
+    edge = stores.start_edge(plane, expected["revoked_token"])
+    same_identity(plane.until("edge", "to reconnect", lambda it: it["state"] == "connected", 60), expected)
+    equal((world.folder / "edge/packages/tool/current/tool").read_bytes(), stores.PACKAGE, "the installed package")
+    plane.must("assignments", "rm", "package/tool", "--clear", "--yes")
+    edge.event("package", where=lambda it: it["status"] == "REMOVED")
+    equal([(it["version"], it["status"]) for it in edge.of("package")], [("1.0", "REMOVED")], "package events")
+    back = plane.until("supervisor", "to reconnect", lambda it: (it["state"], it["config"]["state"]) == ("connected", "in sync"), 90)
+    same_identity(back, expected)
+
+
+@for_releases(WITH_STORES)
+def test_compat_released_postgresql_database_and_shared_blob_store(world, release):
+    expected, ground = unpack(world, release), lab(world, 1, "none")
+    postgres = high_availability.Postgres(world, wire.CLIENT, ground.client())
+    stores.postgres_tool(ground, postgres, "psql", "--set", "ON_ERROR_STOP=1", "--single-transaction", "--file", world.folder / "postgres.sql")
+    sqlite = (world.folder / "plane-data").rename(world.folder / "sqlite")
+    (world.folder / "plane-data").mkdir(mode=0o700)
+    (sqlite / "master.key").rename(world.folder / "plane-data/master.key")
+    check_blobs_and_secrets(start_server(world, ground, expected, *stores.postgres_flags(world, postgres)))
+
+
+@for_releases(surface.RELEASES)
+def test_compat_released_backup_restores_with_its_key_file(world, release):
+    expected, data = unpack(world, release), world.folder / "plane-data"
     key = data.rename(world.folder / "lost") / "master.key"
     done = subprocess.run(
         [binary(), "restore", world.folder / "backup.tar.gz", "--data-dir", data, "--key-file", key], capture_output=True, text=True,
     )
     check(done.returncode == 0, done.stderr)
-    start_server(world, lab(world, 1, "none"), expected, "--key-file", key)
+    plane = start_server(world, lab(world, 1, "none"), expected, "--key-file", key)
+    if release in WITH_STORES:
+        check_blobs_and_secrets(plane)

@@ -1,4 +1,4 @@
-//! The library crates keep the API of the last release (tests/compat/rust-api.txt).
+//! The library crates keep the API of every release (`rust-api.txt` in tests/compat).
 #![cfg(test)]
 
 use std::fs;
@@ -19,10 +19,15 @@ fn removed<'a>(old: &'a str, new: &str) -> Vec<&'a str> {
 #[test]
 fn the_libraries_keep_their_released_api() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let released = fs::read_to_string(root.join("tests/compat/rust-api.txt")).unwrap();
-    assert!(released.contains("opamp-client: use Client\n"));
-    let removed = removed(&released, &list(&root));
-    assert!(removed.is_empty(), "removed or changed since the release:\n{}", removed.join("\n"));
+    let (fixtures, current) = (root.join("tests/compat"), list(&root));
+    let releases = fs::read_to_string(fixtures.join("releases")).unwrap();
+    assert!(releases.lines().next().is_some(), "no release is listed");
+    for release in releases.lines() {
+        let released = fs::read_to_string(fixtures.join(release).join("rust-api.txt")).unwrap();
+        assert!(released.contains("opamp-client: use Client\n"));
+        let removed = removed(&released, &current);
+        assert!(removed.is_empty(), "removed or changed since {release}:\n{}", removed.join("\n"));
+    }
 }
 
 #[test]
