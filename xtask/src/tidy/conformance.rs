@@ -68,8 +68,9 @@ fn check_row(row: &Row, tests: &TestIndex) -> Option<Finding> {
             "say where, why or whom, as the head of the page asks",
         );
     }
-    // Backticks hold a test only in rows that say so; elsewhere they hold code.
-    let is_missing = |reference: &&String| row.state == State::Tested && tests.find(reference).is_none();
+    // In the other states, backticks hold code.
+    let cites_tests = matches!(row.state, State::Tested | State::Deviates | State::NotYet);
+    let is_missing = |reference: &&String| cites_tests && tests.find(reference).is_none();
     let missing = row.references.iter().find(is_missing)?;
     finding(
         format!("`{}` names the test `{missing}`, which does not exist", row.id),
@@ -149,6 +150,15 @@ mod tests {
             found[0].contains("names the test `model::seq_4_it_asks`, which does not exist"),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn a_deviation_or_a_gap_cites_only_existing_tests() {
+        for state in ["deviates", "not yet"] {
+            let rows = GOOD.replace("tested", state);
+            assert_eq!(run(&rows, TEST), Vec::<String>::new());
+            assert!(run(&rows, "")[0].contains("which does not exist"));
+        }
     }
 
     #[test]

@@ -10,14 +10,16 @@ use super::ids::Ids;
 pub(super) enum State {
     Tested,
     ByDesign,
+    Deviates,
     NotYet,
     NotApplicable,
 }
 
 impl State {
-    const ALL: [(Self, &'static str); 4] = [
+    const ALL: [(Self, &'static str); 5] = [
         (Self::Tested, "tested"),
         (Self::ByDesign, "by design"),
+        (Self::Deviates, "deviates"),
         (Self::NotYet, "not yet"),
         (Self::NotApplicable, "not applicable"),
     ];
@@ -88,7 +90,8 @@ fn row(
         return Err((format!("`{id}` is no id"), "use an id of docs/conformance/ids.txt"));
     }
     let Some((state, _)) = State::ALL.into_iter().find(|(_, word)| *word == state) else {
-        return Err((format!("`{state}` is no state"), "use tested, by design, not yet or not applicable"));
+        let remedy = "use tested, by design, deviates, not yet or not applicable";
+        return Err((format!("`{state}` is no state"), remedy));
     };
     let references = reason.split('`').skip(1).step_by(2).map(str::to_owned).collect();
     Ok(Row { line, id: id.to_owned(), state, reason: reason.to_owned(), references })
@@ -117,7 +120,7 @@ mod tests {
         assert_eq!(table.rows[0].line, 7);
         assert_eq!(
             table.summary(),
-            "conformance: 1 rows: 1 tested, 0 by design, 0 not yet, 0 not applicable"
+            "conformance: 1 rows: 1 tested, 0 by design, 0 deviates, 0 not yet, 0 not applicable"
         );
     }
 
