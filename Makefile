@@ -1,5 +1,5 @@
-# The commands of this repository; `make` lists them. CI runs `make test` and nothing else.
-# What the longer ones do is written in tools/ (bootstrap, test), interop/ and tests/lab/ (build, run).
+# `make` lists the targets. CI runs only `make test`.
+# The longer targets are implemented in tools/, interop/ and tests/lab/.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -18,28 +18,28 @@ LINTS := fmt ruff mypy shell go clippy deny tidy
 
 .PHONY: help run check test test-full dist bench lint console pictures interop lab fmt fuzz clean
 
-help: ## list the commands
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-run: ## install what is missing, build, and start a server with a demo agent on this machine
+run: ## Build and start a local server with a demo agent
 	@tools/bootstrap run
 	@$(REFRESH_CONSOLE)
 	@cargo build --locked --profile quick --package muster
 	@exec $(TARGET)/quick/muster dev $(ARGS)
 
-check: ## lints and unit tests: run this after each change
+check: ## Run the linters and unit tests; use this after each change
 	@tools/bootstrap lint
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@tools/test $(LINTS) lib
 
-test: ## everything that CI runs
+test: ## Run everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-test-full: ## make test, plus the second Docker engine, long fault runs, cargo install and the released binary
+test-full: ## Run make test, plus Docker 28, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
 
-dist: ## tarball, .deb, container image and checksums in target/dist (MUSTER_BIN packages an existing binary)
+dist: ## Build the tarball, .deb, container image and checksums in target/dist (MUSTER_BIN packages an existing binary)
 ifndef MUSTER_BIN
 	@tools/bootstrap run
 	@$(REFRESH_CONSOLE)
@@ -47,27 +47,27 @@ ifndef MUSTER_BIN
 endif
 	@tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" "$(TARGET)/dist"
 
-lint: ## formatting, linters, licences and sources of dependencies, the repository's own rules
+lint: ## Run the format checks, linters, dependency licence and source checks, and cargo xtask tidy
 	@tools/bootstrap lint
 	@tools/test $(LINTS)
 
-console: ## types, unit tests and build of the console
+console: ## Lint, type-check, test and build the console
 	@tools/bootstrap run
 	@tools/test console
 
-pictures: ## every screen at three widths in two themes into var/pictures, and the guide's pictures
+pictures: ## Screenshot every page (three widths, two themes) into var/pictures, and update those in the guide
 	@tools/bootstrap pictures
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@cargo build --package muster
 	@cd console && MUSTER_BIN=$(abspath $(TARGET))/debug/muster npm run --silent pictures -- ../var/pictures $(ARGS)
 
-interop: ## the tests with other makers' agents and servers (ARGS="word" runs only those with the word in their name)
+interop: ## Test against third-party agents and servers (ARGS=word selects tests by name)
 	@tools/bootstrap test
 	@interop/build
 	@cargo build --package muster --package opamp-client --bins --examples
 	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster interop/run $(ARGS)
 
-lab: ## the tests on several hosts with their own Docker engines, as root (ARGS="word" as above)
+lab: ## Test on several hosts with their own Docker engines; needs root (ARGS=word selects tests by name)
 	@tools/bootstrap lab
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@interop/build go
@@ -75,7 +75,7 @@ lab: ## the tests on several hosts with their own Docker engines, as root (ARGS=
 	@cargo build --workspace --bin muster --example agent --test engine
 	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster tests/lab/run $(ARGS)
 
-bench: ## measure what agents and hosts cost, beside a stateless server on opamp-go and beside docker run
+bench: ## Run the benchmarks against opamp-go, nginx, docker run and other baselines
 	@tools/bootstrap bench
 	@interop/build bench
 	@cargo build --release --package muster
@@ -89,15 +89,15 @@ bench: ## measure what agents and hosts cost, beside a stateless server on opamp
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster tests/lab/bench $(filter --quick,$(ARGS)); }
 
-fmt: ## format the Rust code
+fmt: ## Format the Rust code
 	@cargo fmt --all
 
-fuzz: ## fuzz decoders and sessions, FUZZ_SECONDS (20) each
+fuzz: ## Run each fuzz target for FUZZ_SECONDS (default 20)
 	@tools/bootstrap fuzz
 	@cd fuzz && for target in $$(cargo fuzz list); do \
 	  cargo fuzz run --sanitizer none "$$target" -- -max_total_time=$(FUZZ_SECONDS); done
 
-clean: ## remove everything that was built or fetched here
+clean: ## Remove build output and downloaded tools
 	@cargo clean
 	@rm -rf console/dist console/node_modules interop/.cache
 
