@@ -10,10 +10,11 @@ use model::document::yaml;
 use model::document::yaml::Budget;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
+use super::bridge::Contents;
 use super::collector::{has_sections, is_template};
-use super::document;
 use super::files::{ConfigFile, ConfigFiles, Format};
 use super::show::{MAX_SHOWN, masked, path_text};
+use crate::document;
 use crate::redact::MASK;
 
 mod report;
@@ -59,6 +60,10 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
     if effective.is_empty() {
         return None;
     }
+    let contents = offered.iter().all(|file| file.name.contains('/')).then(|| Contents::of(offered));
+    if let Some(contents) = contents.filter(|it| it.refusal(true).is_none() && it.refusal(false).is_some()) {
+        return resources(offered, &contents, effective);
+    }
     let mut drifts = Vec::new();
     // With `reports_raw_config` a Collector adds its configuration as written, which shows more.
     let is_raw = effective.keys().eq(["", "raw"]) && offered.iter().all(|file| file.name != "raw");
@@ -68,10 +73,37 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
         match (given.as_deref(), runs.as_deref()) {
             (Some(given), Some(runs)) if given.same(runs) => {}
             (Some(given), runs) if has_sections(given) => drifts.extend(report::compare(given, runs, is_raw)),
-            (given, runs) => Comparison { drifts: &mut drifts, path: Vec::new() }.documents(given, runs),
+            (given, runs) => {
+                Comparison { drifts: &mut drifts, path: Vec::new(), has_defaults: false }
+                    .documents(given, runs);
+            }
         }
     }
     drifts.extend(plain_files(offered, effective));
+    drifts.truncate(MAX_DRIFTS);
+    Some(drifts)
+}
+
+/// The drift of an OpAMP Bridge. Only `spec` counts, since the Bridge keeps the metadata of an existing resource.
+fn resources(
+    offered: &ConfigFiles,
+    contents: &Contents,
+    effective: &BTreeMap<String, AgentConfigFile>,
+) -> Option<Vec<Drift>> {
+    let spec = |body: &[u8]| Some(crate::yaml::parse(body).ok()??.get("spec").cloned());
+    let mut drifts = Vec::new();
+    for file in offered {
+        let runs = effective.get(&file.name);
+        if contents.deletions.contains(&file.name) {
+            let (path, offered) = (file.name.clone(), "deleted".to_owned());
+            drifts.extend(runs.map(|_| Drift { path, offered, effective: Some("present".to_owned()) }));
+            continue;
+        }
+        let (given, runs) = (spec(file.body.as_bytes())?, runs.map_or(Some(None), |runs| spec(&runs.body))?);
+        let path = vec![file.name.as_str(), "spec"];
+        Comparison { drifts: &mut drifts, path, has_defaults: true }
+            .documents(given.as_deref(), runs.as_deref());
+    }
     drifts.truncate(MAX_DRIFTS);
     Some(drifts)
 }
@@ -137,6 +169,8 @@ fn plain_files<'a>(
 struct Comparison<'a, 'd> {
     drifts: &'d mut Vec<Drift>,
     path: Vec<&'a str>,
+    /// Whether the agent fills in defaults for what is offered empty.
+    has_defaults: bool,
 }
 
 impl<'a> Comparison<'a, '_> {
@@ -149,7 +183,8 @@ impl<'a> Comparison<'a, '_> {
     }
 
     fn nodes(&mut self, offered: &'a Node, effective: &'a Node) {
-        if self.drifts.len() >= MAX_DRIFTS || agrees(&self.path, offered, effective) {
+        let is_default = self.has_defaults && offered.is_nothing();
+        if self.drifts.len() >= MAX_DRIFTS || is_default || agrees(&self.path, offered, effective) {
             return;
         }
         let (Value::Map(given), Value::Map(runs)) = (&offered.value, &effective.value) else {

@@ -1,7 +1,9 @@
 //! Agent configurations: file sets ([`files`]), validation ([`check`](mod@check)), [`diff`](mod@diff),
 //! [`drift`](mod@drift) detection, redaction ([`redact`]) and secret references ([`secret`]). [`collector`] holds what is
-//! specific to the OpenTelemetry Collector. Pure, and bounded on untrusted input.
+//! specific to the OpenTelemetry Collector, [`bridge`] what is specific to its Kubernetes OpAMP Bridge, and [`restore`]
+//! what undoes a first rollout. Pure, and bounded on untrusted input.
 
+pub mod bridge;
 pub mod check;
 pub mod collector;
 pub mod components;
@@ -12,8 +14,10 @@ pub mod files;
 pub mod graph;
 mod merge;
 pub mod redact;
+pub mod restore;
 pub mod secret;
 pub mod show;
+pub mod yaml;
 
 pub use check::{Problem, Severity, check};
 pub use diff::{Change, Difference, diff};

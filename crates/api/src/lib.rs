@@ -2,6 +2,7 @@
 //! Shapes of the wire only: what they mean is decided in `control-plane`, and their state words come from
 //! `model`'s vocabulary. JSON is stable; fields are added, never renamed.
 
+pub mod adoption;
 pub mod agents;
 pub mod api_tokens;
 pub mod assignments;
@@ -17,6 +18,7 @@ pub mod configs;
 pub mod connections;
 pub mod history;
 pub mod hosts;
+pub mod impact;
 pub mod ingress;
 pub mod jobs;
 pub mod labels;

@@ -4,15 +4,18 @@
 //! operators do, `preview` what they ask before, `live` reaches the agents of an assignment. Files and texts are in
 //! the store, what the API says of them in `routes::config_json`.
 //! `secrets` holds the values that offers are filled with, `rejections` the offers that agents could not apply.
+//! `guard` checks every offer, `baselines` keeps what a rollback restores, and `impact` previews what would be removed.
 //! The same engine rolls out packages (`catalogue`) and connection settings (`profile`), which `offers` delivers.
-//!
 //! An operator's change is durable before it is in the plan, and in the plan before an agent hears of it.
 
+mod baselines;
 pub(crate) mod catalogue;
 mod change;
 mod damped;
 mod decide;
 mod failures;
+mod guard;
+mod impact;
 mod live;
 mod mirror;
 mod missing_components;
@@ -114,6 +117,7 @@ pub(crate) struct Configs {
     /// Who failed lately.
     pub(crate) failures: Failures,
     rejections: Rejections,
+    unsaved: Mutex<baselines::Unsaved>,
     offers: offers::Common,
     /// What the rollouts under way last said about themselves.
     statuses: Mutex<HashMap<AssignmentId, Status>>,
@@ -147,6 +151,7 @@ impl Configs {
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
+            unsaved: Mutex::default(),
             offers: offers::Common::new(settings.public_tls, settings.server_ca.clone()),
             statuses: Mutex::default(),
             telemetry: Default::default(),

@@ -182,7 +182,7 @@ pub enum ApprovalState {
 pub enum Given {
     /// This revision, which may be another resource's.
     Revision(RevisionId),
-    /// Nothing: the empty configuration, no package, or no own telemetry.
+    /// Nothing from the server: its own configuration or the empty one, no package, or no own telemetry.
     Empty,
     /// Something that the server cannot offer again.
     Unknown,

@@ -23,6 +23,7 @@ mod doctor;
 mod files;
 mod history;
 pub(crate) mod hosting;
+mod impact;
 mod labels;
 mod login;
 mod packages;

@@ -157,6 +157,11 @@ impl<H: Handler> Agent<H> {
         self.update(|live| live.session.offer_config(offer));
     }
 
+    /// Asks for the current effective configuration: see [`ServerSession::request_effective_config`].
+    pub fn request_effective_config(&self) {
+        self.update(|live| live.session.request_effective_config());
+    }
+
     /// Sets the agent's connection settings: see [`ServerSession::offer_connection_settings`].
     pub fn offer_connection_settings(&self, offer: Option<Arc<ConnectionOffer>>) {
         self.update(|live| live.session.offer_connection_settings(offer));

@@ -2,6 +2,7 @@
 //! are what callers ask; `apply` writes, `list` and `row` read, `forget` removes; `attributes`, `posting` and `select` are
 //! the index behind selectors.
 
+pub mod affected;
 pub(crate) mod apply;
 mod attributes;
 mod by_name;

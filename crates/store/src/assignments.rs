@@ -1,9 +1,11 @@
 //! Assignments, what their rollouts granted to single agents, and overrides. Decisions are the control plane's: here
 //! a decision is written whole, in one transaction, or not at all.
 
+mod baselines;
 mod grants;
 mod timeline;
 
+pub use baselines::AgentBaseline;
 use model::assignment::{ApprovalState, Fault, FaultKind};
 use model::{Assignment, AssignmentId, ConfigId, Grant, RevisionId, Selector, Slot, UnixMillis};
 use opamp_proto::InstanceUid;

@@ -23,7 +23,10 @@ pub(crate) const DIRECTORY_VARIABLE: &str = "MUSTER_SUPERVISOR_CONFIG_DIR";
 const BOOTSTRAP: &str = "{receivers: {nop: }, exporters: {nop: }, service: {telemetry: {metrics: {level: none}}, \
                          pipelines: {traces: {receivers: [nop], exporters: [nop]}}}}";
 
-/// `None` if there is no remote configuration and no local pipeline.
+/// The pipeline that runs below a configuration in `agent.args`, which may have none. The upstream supervisor adds it too.
+const PLACEHOLDER: &str = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {traces: {receivers: [nop], exporters: [nop]}}}}";
+
+/// `None` if there is no remote configuration, no local pipeline and no configuration in `agent.args`.
 pub(crate) fn compose(
     settings: &Settings,
     mode: &Collector,
@@ -51,12 +54,21 @@ pub(crate) fn compose(
     }
     let has_pipelines =
         |root: &Node| root.at(&["service", "pipelines"]).is_some_and(|node| !node.is_nothing());
-    let Some(root) = merge(trees).filter(|root| !remote.is_empty() || has_pipelines(root)) else {
-        return Ok(None);
-    };
+    let mut root = merge(trees.clone()).filter(|root| !remote.is_empty() || has_pipelines(root));
+    if root.is_none() && configures(&settings.agent.args) {
+        root = merge(yaml::parse(PLACEHOLDER.as_bytes())?.into_iter().chain(trees));
+    }
+    let Some(root) = root else { return Ok(None) };
     let root = with_extension(&with_resource(root, settings, desired), mode, port);
     files.insert(CONFIG_FILE.to_owned(), yaml::print(&root)?.into());
     Ok(Some(files))
+}
+
+/// Whether the Collector's own arguments may give it pipelines.
+fn configures(args: &[String]) -> bool {
+    let is_config = |arg: &str| arg == "--config" || arg.starts_with("--config=");
+    args.iter()
+        .any(|arg| is_config(arg) || arg.contains("service.pipelines") || arg.contains("service::pipelines"))
 }
 
 /// A configuration that only makes the Collector describe itself.

@@ -20,8 +20,8 @@ pub mod settings;
 mod storage;
 mod uplink;
 mod user;
-pub mod yaml;
 
+pub use agent_config::yaml;
 use settings::Settings;
 
 /// Drops privileges and supervises the agent until SIGTERM or SIGINT.

@@ -6,8 +6,9 @@ use super::{Answer, Client, ClientError, path_part, with_query};
 use crate::assignments::{
     AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentPatch, AssignmentQuery,
     AssignmentStatus, AssignmentStatusPage, NewAssignment, NewOverride, Override, Preview, PreviewRequest,
-    Reason, SetRevision,
+    Reason, SetRevision, StagedPreview,
 };
+use crate::impact::{Impact, ImpactPreview};
 
 fn path(id: &str) -> String {
     format!("/assignments/{}", path_part(id))
@@ -120,6 +121,21 @@ impl Client {
     /// `POST /assignments/preview`.
     pub async fn preview(&self, request: &PreviewRequest) -> Result<Preview, ClientError> {
         self.send(Method::POST, "/assignments/preview", Some(request)).await
+    }
+
+    /// `POST /assignments/preview`, with what the rollout would delete or stop.
+    pub async fn impact_preview(&self, request: &StagedPreview) -> Result<ImpactPreview, ClientError> {
+        self.send(Method::POST, "/assignments/preview", Some(request)).await
+    }
+
+    /// `GET /assignments/{id}/clear-preview`.
+    pub async fn preview_clear(&self, id: &str) -> Result<Impact, ClientError> {
+        self.get(&(path(id) + "/clear-preview")).await
+    }
+
+    /// `POST /agents/{uid}/config/preview`.
+    pub async fn preview_pin(&self, uid: &str, to: &NewOverride) -> Result<Impact, ClientError> {
+        self.send(Method::POST, &format!("/agents/{}/config/preview", path_part(uid)), Some(to)).await
     }
 
     /// `PUT /agents/{uid}/config`.

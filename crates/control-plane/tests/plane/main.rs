@@ -4,10 +4,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod adoption;
 mod api_errors;
 mod archive;
 mod audit;
 mod blocks;
+mod bridge;
 mod compose;
 mod config_secrets;
 mod configs;
@@ -35,6 +37,7 @@ mod openapi;
 mod packages;
 mod persistence;
 mod proxies;
+mod restore;
 mod revisions;
 mod rollout_gates;
 mod rollout_status;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use agent_config::bridge;
 use model::assignment::Desired;
 use model::{AssignmentId, ConfigState, RevisionId, Slot};
 use opamp_proto::Part;
@@ -71,6 +72,7 @@ impl Configs {
         if let Some(status) = report.and_then(|report| report.raw(Part::RemoteConfigStatus)) {
             placed.say(status, &plan.secrets.scrubber);
         }
+        placed.bridge = bridge::is_bridge(&attributes).then(|| placed.bridge.take().unwrap_or_default());
         let (uid, approved) = (agent.instance_uid(), agent.data().is_approved());
         let winner = plan.winner(Slot::Config, uid, &attributes).filter(|_| approved);
         let desired = if approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
@@ -80,7 +82,7 @@ impl Configs {
             placed.winner = winner;
             set_desired(agent, &mut placed, desired);
         }
-        self.offer(agent, &plan, &mut placed);
+        self.offer(agent, &plan, &mut placed, report);
         placed.reports_anew |= report.is_some_and(|report| runs_offer(agent, report));
         placed.reports_anew |= ran_it_before(agent, &mut placed);
         self.settle(agent, &plan, &mut placed);
@@ -98,9 +100,18 @@ impl Configs {
             return;
         }
         set_desired(agent, placed, desired);
-        self.offer(agent, &plan, placed);
+        self.offer(agent, &plan, placed, None);
         placed.reports_anew |= ran_it_before(agent, placed);
         self.settle(agent, &plan, placed);
+    }
+
+    /// Asks the guard again about an offer that it held back.
+    pub(super) fn offer_again(&self, agent: &Arc<LiveAgent>) {
+        if let Some(placed) = agent.data().placed().as_mut() {
+            let plan = self.plan();
+            self.offer(agent, &plan, placed, None);
+            self.settle(agent, &plan, placed);
+        }
     }
 
     /// An agent said how it fares; what it is to run stays as it is.
@@ -108,9 +119,11 @@ impl Configs {
         let mut slot = agent.data().placed();
         let Some(placed) = slot.as_mut() else { return };
         let plan = self.plan();
-        if let Some(status) = report.raw(Part::RemoteConfigStatus) {
-            placed.say(status, &plan.secrets.scrubber);
-            self.offer(agent, &plan, placed);
+        let status = report.raw(Part::RemoteConfigStatus);
+        status.iter().for_each(|status| placed.say(status, &plan.secrets.scrubber));
+        placed.is_idle = agent.data().is_idle();
+        if status.is_some() || placed.bridge.is_some() || matches!(placed.desired, Desired::Clear(_)) {
+            self.offer(agent, &plan, placed, Some(report));
         }
         placed.reports_anew |= runs_offer(agent, report);
         placed.reports_anew |= ran_it_before(agent, placed);
@@ -119,7 +132,7 @@ impl Configs {
         let is_awaited = placed.desired.assignment().is_some() || placed.reports_anew;
         if place != placed.place || is_awaited {
             placed.place = place;
-            self.tell(agent, &plan, placed);
+            self.tell(agent, placed);
         }
     }
 
@@ -128,14 +141,14 @@ impl Configs {
         let place = agent.read(|session| placed.judge(plan, session));
         if place != placed.place || placed.reports_anew {
             placed.place = place;
-            self.tell(agent, plan, placed);
+            self.tell(agent, placed);
         }
     }
 
-    fn tell(&self, agent: &LiveAgent, plan: &Plan, placed: &Placed) {
+    fn tell(&self, agent: &LiveAgent, placed: &Placed) {
         let news = News {
             place: placed.place.clone(),
-            standing: agent.read(|session| placed.standing(plan, session)),
+            standing: agent.read(|session| placed.standing(session)),
             healthy: agent.data().health(),
             was_healthy: placed.was_healthy,
             fault: None,
@@ -145,21 +158,18 @@ impl Configs {
         self.note((agent.instance_uid(), Slot::Config), news);
     }
 
-    /// Tells the session, if that changes anything: a connection is not woken for nothing (S12).
-    fn offer(&self, agent: &Arc<LiveAgent>, plan: &Plan, placed: &mut Placed) {
-        let (uid, offer) = (agent.instance_uid(), plan.offer(placed.desired));
+    /// Finds the offer for what the agent is to run, and hands it to the guard, which alone tells the session.
+    fn offer(&self, agent: &LiveAgent, plan: &Plan, placed: &mut Placed, report: Option<&StatusReport<'_>>) {
+        let uid = agent.instance_uid();
+        let offer = plan.offer(uid, placed.desired);
+        (placed.offer, placed.is_idle) = (offer.cloned(), agent.data().is_idle());
         let known = self.rejections.get(uid);
         let rejection = placed.update_rejection(known.clone(), offer.map(|offer| &offer.hash()[..]));
         // Until a reconnected agent has described itself, what it is to run is provisional.
         if rejection != known && agent.read(|session| session.part(Part::Description).is_some()) {
             self.rejections.set(uid, rejection);
         }
-        let offer = offer.filter(|_| placed.rolled_back.is_none());
-        let hash = offer.map(|offer| offer.hash().clone());
-        let is_told = agent.read(|session| session.offered().map(|(offer, _)| offer.hash()) == hash.as_ref());
-        if !is_told {
-            agent.offer_config(offer.cloned());
-        }
+        self.guard(agent, plan, placed, report);
     }
 
     /// What an agent is to run, if it says that it does and its effective configuration was not compared with that yet.

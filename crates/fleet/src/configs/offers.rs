@@ -204,8 +204,8 @@ impl Configs {
             return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
         }
         let guard = agent.data().placed();
-        let (placed, plan) = (guard.as_ref()?, self.plan());
-        let standing = agent.read(|session| placed.standing(&plan, session));
+        let placed = guard.as_ref()?;
+        let standing = agent.read(|session| placed.standing(session));
         Some(Tracked {
             desired: placed.desired,
             place: placed.place.clone(),

@@ -1,17 +1,20 @@
 //! What is kept with a live agent beyond its session: what it is to run and how far it is. Only agents that are to
 //! run something, or whose description is too long for the session, have it.
 
+use std::sync::Arc;
+
 use agent_config::redact::{abbreviate, redact_message};
 use agent_config::secret::Scrubber;
 use model::assignment::standing::{config_state, standing};
-use model::assignment::{Desired, Held, Standing};
+use model::assignment::{Desired, Given, Held, Standing};
 use model::name::is_unseen;
 use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RemoteConfigStatus, RevisionId};
 use opamp_proto::Part;
-use opamp_proto::server::{OfferState, ServerSession};
+use opamp_proto::server::{ConfigOffer, OfferState, ServerSession};
 use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as WireStatus};
 use store::Rejection;
 
+use super::guard::{Bridge, Withheld};
 use super::plan::Plan;
 
 /// The longest reason that is kept, in bytes.
@@ -24,6 +27,16 @@ pub(crate) struct Placed {
     pub(super) winner: Option<AssignmentId>,
     /// What it is to run.
     pub(super) desired: Desired,
+    /// The offer for that, before the guard has seen it.
+    pub(super) offer: Option<Arc<ConfigOffer>>,
+    /// Why the guard holds it back.
+    pub(super) withheld: Option<Box<Withheld>>,
+    /// Whether it was offered anything in this session.
+    pub(super) was_offered: bool,
+    /// Set if it is a Kubernetes OpAMP Bridge.
+    pub(super) bridge: Option<Box<Bridge>>,
+    /// Whether its supervisor reports that it runs nothing.
+    pub(super) is_idle: bool,
     /// How far it is.
     pub(super) place: Place,
     /// Whether it was found to run something else than it says.
@@ -53,6 +66,11 @@ impl Placed {
         Self {
             winner: None,
             desired: Desired::Unmanaged,
+            offer: None,
+            withheld: None,
+            was_offered: false,
+            bridge: None,
+            is_idle: false,
             place: Place::UNMANAGED,
             drifted: false,
             reports_anew: false,
@@ -147,8 +165,12 @@ impl Placed {
     }
 
     /// How far it is with what it is to run.
-    pub(super) fn standing(&self, plan: &Plan, session: &ServerSession) -> Option<Standing> {
-        plan.offer(self.desired).map(|offer| standing(offer.hash(), &self.held(session)))
+    pub(super) fn standing(&self, session: &ServerSession) -> Option<Standing> {
+        self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
+            // No answer can come, so no rollout waits for one.
+            Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => Standing::Applied,
+            _ => standing(offer.hash(), &self.held(session)),
+        })
     }
 
     fn held(&self, session: &ServerSession) -> Held<'_> {
@@ -161,24 +183,31 @@ impl Placed {
             hash,
             status,
             given_up: matches!(session.offered(), Some((_, OfferState::GivenUp))),
-            drifted: self.drifted,
+            drifted: self.drifted || self.is_idle,
         }
     }
 
     /// What is decided, in the words of lists.
     pub(super) fn judge(&self, plan: &Plan, session: &ServerSession) -> Place {
-        let hash = plan.offer(self.desired).map(|offer| &offer.hash()[..]);
-        let held = self.held(session);
-        let state = config_state(self.desired, hash, &held);
-        Place {
-            state,
-            assignment: self.desired.assignment(),
-            revision: self.desired.revision(),
-            reason: self.reason(plan, state, held.given_up),
-        }
+        let hash = self.offer.as_ref().map(|offer| &offer.hash()[..]);
+        let (state, reason) =
+            match (config_state(self.desired, hash, &self.held(session)), self.withheld.as_deref()) {
+                (state @ ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
+                (_, Some(Withheld::Unsuitable(why))) => (ConfigState::NotConfigurable, why.clone()),
+                (_, Some(Withheld::Unneeded)) => {
+                    (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
+                }
+                (state @ ConfigState::Offered, Some(Withheld::Pending(why))) => (state, why.clone()),
+                (state, _) => (state, self.reason(plan, state, session)),
+            };
+        Place { state, assignment: self.desired.assignment(), revision: self.desired.revision(), reason }
     }
 
-    fn reason(&self, plan: &Plan, state: ConfigState, given_up: bool) -> String {
+    fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> String {
+        let given_up = self.held(session).given_up;
+        let is_stuck =
+            |id| plan.grant(id, session.uid()).is_some_and(|grant| grant.given() == Given::Unknown);
+        let is_emptied = self.bridge.is_none() && self.offer.as_ref() == Some(&plan.empty);
         let state_of = |id| plan.assignment(id).map(|one| one.state);
         let is_aborted = |id| state_of(id) == Some(AssignmentState::Aborted);
         let is_rolled_back =
@@ -187,9 +216,23 @@ impl Placed {
         match (state, self.desired) {
             (ConfigState::Failed, _) if error.is_empty() => "the agent reported no reason".to_owned(),
             (ConfigState::Failed, _) => error.clone(),
+            (ConfigState::Drifted, _) if self.is_idle => {
+                "it is stopped: neither the revision nor its local files give it anything to run".to_owned()
+            }
             (ConfigState::Drifted, _) => "its effective configuration differs".to_owned(),
             (ConfigState::Offered, _) if given_up => "no response after six offers".to_owned(),
             (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
+            (ConfigState::Unmanaged, Desired::Clear(_)) if is_emptied => {
+                "it has the empty configuration; a supervised Collector may be stopped".to_owned()
+            }
+            (ConfigState::Unmanaged, Desired::Clear(id)) if is_rolled_back(id) => {
+                "the rollout was rolled back; it runs what it ran before".to_owned()
+            }
+            (ConfigState::Unmanaged, Desired::Waiting(id)) if is_stuck(id) => {
+                "the rollout was rolled back, but it keeps the revision: what it ran before cannot be rebuilt from its \
+                 effective configuration"
+                    .to_owned()
+            }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_aborted(id) => {
                 "the rollout was aborted before its batch".to_owned()
             }

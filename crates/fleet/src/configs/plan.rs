@@ -5,6 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use agent_config::bridge::{self, Contents};
 use agent_config::{ConfigFile, ConfigFiles, InvalidFiles};
 use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use model::assignment::{Desired, desired, desired::order};
@@ -18,6 +19,7 @@ use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 use server_base::secrets::Sealer;
 use store::{AssignmentChange, Override, Store, StoreError, StoredFile};
 
+use super::baselines::Baselines;
 use super::catalogue::Catalogue;
 use super::profile::Profile;
 use super::secrets::Secrets;
@@ -33,6 +35,8 @@ pub(crate) struct Known {
     payload: Payload,
     /// Its files, to be compared with what agents run.
     pub(crate) files: Option<ConfigFiles>,
+    /// What kind of files they are.
+    pub(super) contents: Option<Contents>,
 }
 
 /// What agents get of a revision.
@@ -75,7 +79,8 @@ pub(crate) struct Plan {
     overrides: Arc<HashMap<InstanceUid, Override>>,
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
     revisions: HashMap<RevisionId, Arc<Known>>,
-    empty: Arc<ConfigOffer>,
+    pub(super) baselines: Arc<Baselines>,
+    pub(super) empty: Arc<ConfigOffer>,
     telemetry_off: Arc<Profile>,
     /// The slots that have assignments, except the configuration's.
     offer_slots: Vec<Slot>,
@@ -96,6 +101,7 @@ impl Plan {
             overrides: Arc::default(),
             labels: Arc::default(),
             revisions: HashMap::new(),
+            baselines: Arc::default(),
             empty: ConfigOffer::new(AgentConfigMap::default()),
             telemetry_off: Arc::new(Profile::telemetry_off()),
             offer_slots: Vec::new(),
@@ -186,9 +192,10 @@ impl Plan {
                 let offer = readable.as_ref().and_then(|files| self.secrets.offer(files).ok());
                 Payload::Config(offer.unwrap_or_else(|| ConfigOffer::new(config_map(files))))
             };
-            self.revisions
-                .insert(id, Arc::new(Known { config, number: row.number, payload, files: readable }));
+            let (number, contents) = (row.number, readable.as_ref().map(Contents::of));
+            self.revisions.insert(id, Arc::new(Known { config, number, payload, files: readable, contents }));
         }
+        self.baselines = Arc::new(Baselines::load(store, &self.secrets.sealer).await?);
         let withdrawn: Vec<_> =
             self.assignments.iter().filter(|one| self.is_withdrawn(one)).map(|one| one.id).collect();
         if withdrawn != self.withdrawn {
@@ -232,7 +239,7 @@ impl Plan {
         }
     }
 
-    /// The revision that an agent would have from the other assignments if this one did not exist.
+    /// The revision that an agent would have, and could take, from the other assignments if this one did not exist.
     pub(super) fn shadowed(
         &self,
         by: &Assignment,
@@ -241,7 +248,14 @@ impl Plan {
     ) -> Option<RevisionId> {
         let others = self.assignments.iter().filter(|one| one.slot == by.slot && one.id != by.id);
         let mut matching = others.filter(|one| self.matches(&one.selector, uid, attributes));
-        matching.find_map(|one| self.desired(by.slot, uid, Some(one.id)).revision())
+        let is_refused = |id: &RevisionId| {
+            let contents = self.revision(*id).and_then(|known| known.contents.as_ref());
+            by.slot == Slot::Config
+                && contents.is_some_and(|it| it.refusal(bridge::is_bridge(attributes)).is_some())
+        };
+        matching
+            .find_map(|one| self.desired(by.slot, uid, Some(one.id)).revision())
+            .filter(|id| !is_refused(id))
     }
 
     /// Whether this is the hash of the empty configuration.
@@ -257,12 +271,33 @@ impl Plan {
     }
 
     /// What an agent is offered when it is to run this.
-    pub(crate) fn offer(&self, desired: Desired) -> Option<&Arc<ConfigOffer>> {
+    pub(super) fn offer(&self, uid: InstanceUid, desired: Desired) -> Option<&Arc<ConfigOffer>> {
         match desired {
             Desired::Unmanaged | Desired::Waiting(_) => None,
             Desired::Revision(_, id) => self.revisions.get(&id)?.offer(),
-            Desired::Clear(_) => Some(&self.empty),
+            Desired::Clear(id) => {
+                let baseline = self.baselines.configs(uid).iter().find(|(of, _)| *of == id);
+                Some(baseline.map_or(&self.empty, |(_, offer)| offer))
+            }
         }
+    }
+
+    /// Whether a revision is offered with this hash.
+    pub(super) fn has_hash(&self, id: RevisionId, hash: &[u8]) -> bool {
+        self.revision(id).and_then(|known| known.offer()).is_some_and(|offer| offer.hash() == hash)
+    }
+
+    /// The baseline of an agent that still holds a rolled-back revision, for when nothing else is offered to it.
+    pub(super) fn stranded(&self, uid: InstanceUid, held: &[u8]) -> Option<Arc<ConfigOffer>> {
+        let holds =
+            |id| self.grant(id, uid).is_some_and(|it| it.reverted && self.has_hash(it.revision, held));
+        self.baselines.configs(uid).iter().find(|(id, _)| holds(*id)).map(|(_, offer)| offer.clone())
+    }
+
+    /// The revisions that an agent may have from an assignment.
+    pub(super) fn given(&self, id: AssignmentId, uid: InstanceUid) -> impl Iterator<Item = RevisionId> {
+        let granted = self.grant(id, uid).filter(|grant| !grant.reverted).map(|grant| grant.revision);
+        granted.into_iter().chain(self.assignment(id).and_then(|one| one.settled))
     }
 
     /// The connection settings for an agent that is to have this.

@@ -146,6 +146,12 @@ impl Rollouts {
 
     /// The part of a turn that every server does for its own agents.
     async fn record(&mut self, places: &mut Places) {
+        if let Err(error) = self.configs.flush_baselines(&self.server).await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "offers to OpAMP Bridges are waiting for the database"
+            );
+        }
         self.hear_all(places);
         self.write_down(places).await;
         self.configs.decide_damped(&self.server);

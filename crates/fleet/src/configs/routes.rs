@@ -5,6 +5,7 @@ pub(crate) mod config_json;
 mod config_secrets;
 mod configs;
 mod drafts;
+mod impact;
 mod overrides;
 mod pipelines;
 mod reach;
@@ -35,6 +36,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(reach::preview))
         .routes(routes!(assignments::show, assignments::change, assignments::remove))
         .routes(routes!(assignments::set_revision))
+        .routes(routes!(impact::of_clear))
+        .routes(routes!(impact::of_pin))
         .routes(routes!(rollouts::pause))
         .routes(routes!(rollouts::resume))
         .routes(routes!(rollouts::abort))

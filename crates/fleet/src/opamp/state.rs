@@ -23,6 +23,8 @@ pub(crate) struct AgentState {
     silent: AtomicBool,
     /// 0: never said; 1: ill; 2: well.
     health: AtomicU8,
+    /// Whether its health is that of our supervisor with nothing to run.
+    idle: AtomicBool,
     /// The start time in its health report; 0 for none.
     started: AtomicU64,
     pending: Mutex<Option<Arc<AgentWrite>>>,
@@ -43,6 +45,13 @@ struct HealthHead {
     healthy: bool,
     #[prost(fixed64, tag = "2")]
     start_time_unix_nano: u64,
+}
+
+/// The `status` of ComponentHealth.
+#[derive(Clone, prost::Message)]
+struct HealthStatus {
+    #[prost(string, tag = "4")]
+    status: String,
 }
 
 /// When a polling agent comes.
@@ -100,11 +109,18 @@ impl AgentState {
         self.started.load(Ordering::Relaxed)
     }
 
+    /// Whether its supervisor reports that it has nothing to run.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.idle.load(Ordering::Relaxed)
+    }
+
     /// Notes what an encoded ComponentHealth says about the agent as a whole.
     pub(crate) fn set_health(&self, encoded: &[u8]) {
         let health = <HealthHead as prost::Message>::decode(encoded).ok();
         self.health.store(health.map_or(0, |health| 1 + u8::from(health.healthy)), Ordering::Relaxed);
         self.started.store(health.map_or(0, |health| health.start_time_unix_nano), Ordering::Relaxed);
+        let status = || <HealthStatus as prost::Message>::decode(encoded).unwrap_or_default().status;
+        self.idle.store(self.started() == 0 && status() == "no configuration", Ordering::Relaxed);
     }
 
     /// What it is to run, and how far it is.

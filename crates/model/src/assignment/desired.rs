@@ -20,7 +20,7 @@ pub enum Desired {
     Waiting(AssignmentId),
     /// This revision.
     Revision(By, RevisionId),
-    /// The empty configuration.
+    /// Nothing from this assignment any more: the empty configuration, or after a rollback what it ran before.
     Clear(AssignmentId),
 }
 

@@ -164,6 +164,8 @@ pub fn config_state(desired: Desired, hash: Option<&[u8]>, held: &Held<'_>) -> C
     };
     match standing(hash, held) {
         Standing::Applied if held.hash != Some(hash) => ConfigState::Offered,
+        // It runs nothing of ours, and a supervised Collector may be stopped.
+        Standing::Applied if matches!(desired, Desired::Clear(_)) => ConfigState::Unmanaged,
         Standing::Applied if held.drifted => ConfigState::Drifted,
         Standing::Applied => ConfigState::InSync,
         Standing::Applying => ConfigState::Applying,
@@ -213,6 +215,15 @@ mod tests {
         let mut seen = held(Some(b"new"), RemoteConfigStatus::Applied);
         seen.drifted = true;
         assert_eq!(config_state(DESIRED, Some(b"new"), &seen), ConfigState::Drifted);
+    }
+
+    #[test]
+    fn an_agent_with_the_empty_configuration_is_not_in_sync() {
+        let seen = held(Some(b"empty"), RemoteConfigStatus::Applied);
+        assert_eq!(
+            config_state(Desired::Clear(AssignmentId(1)), Some(b"empty"), &seen),
+            ConfigState::Unmanaged
+        );
     }
 
     #[test]

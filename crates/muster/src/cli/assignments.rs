@@ -302,7 +302,8 @@ pub(crate) struct AssignmentsRm {
     /// Assignment ID, or the name of a configuration with exactly one assignment
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Send the agents an empty configuration. This stops supervised Collectors that have no local pipelines.
+    /// Send the agents an empty configuration. This stops supervised Collectors, except those with local pipelines
+    /// under Muster's supervisor. An OpAMP Bridge deletes the configuration's resources.
     /// For a package, uninstall it; for own telemetry, stop it
     #[arg(long)]
     pub(crate) clear: bool,

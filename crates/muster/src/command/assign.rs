@@ -5,8 +5,8 @@ use api::Client;
 use api::assignments::{
     Assignment, RolloutStrategy, StagedAssignment, StagedPatch, StagedPreview, StagedRevision,
 };
-use api::components::CheckedPreview;
 use api::configs::DiffQuery;
+use api::impact::ImpactPreview;
 use api::packages::PackageVersion;
 use model::Selector;
 use model::assignment::slot::PACKAGE_PREFIX;
@@ -14,9 +14,10 @@ use model::assignment::slot::PACKAGE_PREFIX;
 use super::assignments::{find, plan, request};
 use super::configs::difference;
 use super::consent::agree_as;
+use super::impact::lead;
 use super::reach::{self, selector_text};
 use super::rollout::{self, finish};
-use crate::cli::{AssignmentsCreate, AssignmentsSet, Global, RolloutArgs};
+use crate::cli::{AssignmentsCreate, AssignmentsSet, Consent, Format, Global, RolloutArgs};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, safe};
@@ -26,8 +27,9 @@ const NAMED: u32 = 10;
 /// A rollout changes its assignment with every batch: so often a change is tried on the newer version.
 const TRIES: usize = 5;
 
-async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<CheckedPreview, Failure> {
-    let checked = client.checked_preview(asked).await?;
+async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<ImpactPreview, Failure> {
+    let preview = client.impact_preview(asked).await?;
+    let checked = &preview.checked;
     super::components::warn(&checked.missing_components);
     if let Some(text) = reach::nobody(&checked.preview) {
         output::warning(&text);
@@ -37,7 +39,13 @@ async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<CheckedPrev
     {
         output::warning("no connected agent matches the canary selector, so the rollout will pause");
     }
-    Ok(checked)
+    Ok(preview)
+}
+
+/// Shows the plan, with `head` between what it destroys and whom it reaches, and asks.
+fn agree(consent: Consent, format: Format, preview: &ImpactPreview, head: &str) -> Result<bool, Failure> {
+    let plan = lead(&preview.impact, consent, &format!("{head}\n{}", plan(&preview.checked)));
+    agree_as(consent, format, preview, &plan)
 }
 
 /// The versions of a package, newest first; empty for any other resource.
@@ -64,8 +72,8 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
     let asked = StagedPreview { revision: Some(revision), ..asked };
     let preview = looked_at(&client, &asked).await?;
     let to = selector_text(&asked.selector);
-    let head = format!("Assign {} {} to {to}.\n", safe(&asked.config), label(&versions, revision));
-    if !agree_as(args.consent, args.output.format, &preview.preview, &(head + &plan(&preview)))? {
+    let head = format!("Assign {} {} to {to}.", safe(&asked.config), label(&versions, revision));
+    if !agree(args.consent, args.output.format, &preview, &head)? {
         return Ok(());
     }
     let StagedPreview {
@@ -150,8 +158,7 @@ pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global)
         let verb = if is_back { "Roll back" } else { "Bring" };
         format!("{verb} {subject} from revision {from} to {revision}.\n{}", difference(&diff))
     };
-    let question = format!("{head}\n\n{}", plan(&preview));
-    if !agree_as(args.consent, args.output.format, &preview.preview, &question)? {
+    if !agree(args.consent, args.output.format, &preview, &(head + "\n"))? {
         return Ok(());
     }
     let set = StagedRevision { revision, batch_percent, strategy: asked.strategy };
@@ -213,8 +220,7 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
         ..as_it_is(&one)
     };
     let preview = looked_at(&client, &asked).await?;
-    let question = format!("{}\n{}", told(&one, &patch), plan(&preview));
-    if !agree_as(args.consent, args.output.format, &preview.preview, &question)? {
+    if !agree(args.consent, args.output.format, &preview, &told(&one, &patch))? {
         return Ok(());
     }
     let changed = change(&client, &one, tag, &patch).await?;

@@ -10,7 +10,7 @@ use api::{Answer, Client};
 use super::assign::Goal;
 use super::configs::known_config;
 use super::reach::{self, selector_text};
-use super::{assign, rollout, runtime, steer};
+use super::{assign, impact, rollout, runtime, steer};
 use crate::cli::{
     AssignmentsAgents, AssignmentsArgs, AssignmentsList, AssignmentsPreview, AssignmentsShow,
     AssignmentsVerb, Global, Target,
@@ -230,14 +230,15 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<StagedPreview, Fail
 
 async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let checked = client.checked_preview(&request(&args.target, args.limit)?).await?;
+    let answer = client.impact_preview(&request(&args.target, args.limit)?).await?;
+    let checked = &answer.checked;
     super::components::warn(&checked.missing_components);
     let preview = &checked.preview;
     if let Some(text) = reach::nobody(preview) {
         output::warning(&text);
     }
     let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();
-    output::value(args.output.format, &checked, || plan(&checked), names)
+    output::value(args.output.format, &answer, || impact::text(&answer.impact) + &plan(checked), names)
 }
 
 /// What would happen, in one sentence, and the agents that were asked for.

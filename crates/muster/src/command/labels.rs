@@ -8,6 +8,7 @@ use api::labels::LabelChange;
 
 use super::agents::{every_agent, whole_uid};
 use super::consent::{agree, agree_as};
+use super::impact;
 use super::reach::{self, selector_text};
 use super::runtime;
 use crate::cli::{
@@ -145,10 +146,11 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
         safe(&args.config),
         given(&agent.config)
     );
+    let to = NewOverride { config: args.config, revision: Some(revision) };
+    let plan = impact::lead(&impact::if_known(client.preview_pin(&uid, &to).await)?, args.consent, &plan);
     if !agree(args.consent, &plan)? {
         return Ok(());
     }
-    let to = NewOverride { config: args.config, revision: Some(revision) };
     let pinned = client.pin_agent(&uid, &to).await?;
     output::line(&format!("agent/{uid} is pinned to {} revision {}", safe(&pinned.config), pinned.revision))
 }

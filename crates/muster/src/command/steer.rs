@@ -7,6 +7,7 @@ use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 
 use super::assignments::find;
 use super::consent::agree;
+use super::impact;
 use super::reach::selector_text;
 use super::rollout::{self, finish};
 use crate::cli::{AssignmentsAbort, AssignmentsPause, AssignmentsResume, AssignmentsRm, Global};
@@ -113,7 +114,9 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     let then = match args.clear {
         true if one.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
         true if one.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
-        true => "are offered the empty configuration, which stops supervised Collectors",
+        true => {
+            "lose the configuration, which stops supervised Collectors and deletes its Kubernetes resources"
+        }
         false => "fall back to the next matching assignment, or keep their configuration if there is none",
     };
     let mut question = format!(
@@ -125,6 +128,8 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     );
     if args.clear {
         question.push_str(&named(&client, &one.id).await?);
+        question =
+            impact::lead(&impact::if_known(client.preview_clear(&one.id).await)?, args.consent, &question);
     }
     if !agree(args.consent, &question)? {
         return Ok(());

@@ -262,10 +262,18 @@ impl ServerSession {
         if let (Some(offering), Some(offer)) = (&mut self.offering, &offer)
             && offering.offer.hash() == offer.hash()
         {
-            offering.wanted = true;
+            (offering.offer, offering.wanted) = (offer.clone(), true);
             return;
         }
         self.offering = offer.map(|offer| Box::new(Offering::new(offer, self.config_hash.as_deref())));
+    }
+
+    /// Asks for the agent's current effective configuration with ReportFullState. The next one that arrives counts as
+    /// changed, even if it equals the last.
+    pub fn request_effective_config(&mut self) {
+        self.parts[Part::EffectiveConfig as usize] = None;
+        self.knowledge = Knowledge::Missing { asked: None };
+        self.answer_owed |= self.transport == Transport::WebSocket && self.greeted && !self.leaving;
     }
 
     /// What the agent's next session is to know of this one's offer.

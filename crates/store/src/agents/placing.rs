@@ -101,13 +101,27 @@ impl Store {
 
     /// The effective configuration that an agent reported last, encoded as it came.
     pub async fn effective_config(&self, uid: InstanceUid) -> Result<Option<Bytes>, StoreError> {
+        Ok(self.effective_configs(vec![uid]).await?.remove(&uid))
+    }
+
+    /// The same for several agents.
+    pub async fn effective_configs(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, Bytes>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT b.content FROM agent a JOIN agent_report r ON r.agent_id = a.id
                  JOIN blob b ON b.id = r.effective_config WHERE a.uid = ?1",
             )?;
-            let content = statement.query_row([uid.as_bytes()], |row| row.get::<_, Vec<u8>>(0)).optional()?;
-            Ok(content.map(Bytes::from))
+            statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
+            let mut found = HashMap::with_capacity(uids.len());
+            for uid in uids {
+                let content =
+                    statement.query_row([uid.as_bytes()], |row| row.get::<_, Vec<u8>>(0)).optional()?;
+                found.extend(content.map(|content| (uid, Bytes::from(content))));
+            }
+            Ok(found)
         })
         .await
     }

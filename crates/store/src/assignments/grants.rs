@@ -63,6 +63,7 @@ pub(super) fn write(
     let id = changed.id.0;
     if change.settle {
         conn.execute("DELETE FROM assignment_grant WHERE assignment_id = ?1", [id])?;
+        conn.execute("DELETE FROM agent_baseline WHERE assignment_id = ?1 AND revision_id = 0", [id])?;
     }
     let mut delete =
         conn.prepare_cached("DELETE FROM assignment_grant WHERE assignment_id = ?1 AND uid = ?2")?;

@@ -40,6 +40,20 @@ fn files_merge_in_the_listed_order_and_remote_files_by_name_with_the_unnamed_one
 }
 
 #[test]
+fn a_configuration_in_the_arguments_runs_without_a_remote_one() {
+    for (args, runs) in [
+        ("[--config, local.yaml]", true),
+        ("[--config=env:LOCAL]", true),
+        ("['--set=service.pipelines.logs.receivers=[otlp]']", true),
+        ("[--set=service.telemetry.metrics.level=none]", false),
+    ] {
+        let plan =
+            Plan::render(&settings(&format!("  args: {args}")), Desired { remote: None, ..desired(&[]) }, 1);
+        assert_eq!(plan.unwrap().files.is_some(), runs, "{args}");
+    }
+}
+
+#[test]
 fn a_remote_file_cannot_redirect_or_disable_the_opamp_extension() {
     let body = "extensions: {opamp: {server: {http: {endpoint: x}}, capabilities: {reports_health: false}}}\n\
                 service: {extensions: [health_check]}";

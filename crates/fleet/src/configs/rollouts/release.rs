@@ -1,7 +1,9 @@
 //! Releasing a stage: who is in it, and what a rollback would return each of them to.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
+use agent_config::{bridge, restore};
 use model::assignment::delivery::Baseline;
 use model::assignment::{ApprovalState, Desired, Fault, FaultKind, Given, Standing};
 use model::{Assignment, AssignmentId, AssignmentState, Grant, RevisionId, Selector, Slot, UnixMillis};
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use server_base::clock;
 use store::{AssignmentChange, StoreError};
 
+use super::super::baselines::Outsider;
 use super::super::offers::installed_package;
 use super::super::placed::Placed;
 use super::super::{Configs, Plan};
@@ -86,57 +89,80 @@ impl Configs {
         let (plan, now) = (self.plan(), clock::now());
         let assignment = plan.assignment(request.assignment).ok_or(StoreError::Missing("the assignment"))?;
         let (selector, mut by_hash, mut prepared) = (canary(assignment), HashMap::new(), Vec::new());
+        let (mut outsiders, local_only) = (Vec::new(), restore::local_only().map(|files| files.hash()));
         for &Uid(uid) in &request.agents {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
+                let previous = previous.unwrap_or_else(|| {
+                    let (given, outsider) = outsider(agent, local_only.as_deref());
+                    outsiders.extend(outsider);
+                    given
+                });
                 prepared.push((Uid(uid), previous, self.telemetry.baseline(uid, now)));
             }
         }
+        let saved = self.save_configs(&plan, assignment.id, outsiders).await?;
+        prepared.iter_mut().filter(|(uid, ..)| saved.contains(&uid.0)).for_each(|one| one.1 = Given::Empty);
         Ok(prepared)
     }
 
-    /// The last revision that worked for an agent.
+    /// The last revision that worked for an agent. `None`: it runs a configuration that is no revision.
     async fn previous(
         &self,
         plan: &Plan,
         assignment: &Assignment,
         agent: &LiveAgent,
-        by_hash: &mut HashMap<Vec<u8>, Given>,
-    ) -> Result<Given, StoreError> {
+        by_hash: &mut HashMap<Vec<u8>, Option<RevisionId>>,
+    ) -> Result<Option<Given>, StoreError> {
         let (uid, slot) = (agent.instance_uid(), assignment.slot);
-        let Some(tracked) = self.tracked(agent, slot) else { return Ok(Given::Unknown) };
+        let Some(tracked) = self.tracked(agent, slot) else { return Ok(Some(Given::Unknown)) };
         if let Some(grant) = plan.grant(assignment.id, uid).filter(|grant| grant.previous != Given::Unknown) {
             let is_harmed = (grant.failure.is_some() && !grant.forgiven)
                 || tracked.standing != Some(Standing::Applied)
                 || (grant.was_healthy && agent.data().health() == Some(false));
             if is_harmed {
-                return Ok(grant.previous);
+                return Ok(Some(grant.previous));
             }
         }
         let shadowed = match tracked.desired {
-            Desired::Revision(_, revision) => return Ok(Given::Revision(revision)),
-            Desired::Clear(_) => return Ok(Given::Empty),
+            Desired::Revision(_, revision) => return Ok(Some(Given::Revision(revision))),
+            Desired::Clear(_) => return Ok(Some(Given::Empty)),
             Desired::Unmanaged | Desired::Waiting(_) => plan.shadowed(assignment, uid, &attributes(agent)),
         };
         // This is the assignment's first rollout, and the agent runs what it got elsewhere.
         let hash =
             agent.read(|session| session.config_hash().filter(|hash| !hash.is_empty()).map(<[u8]>::to_vec));
-        Ok(match (shadowed, slot, hash) {
+        Ok(Some(match (shadowed, slot, hash) {
             (Some(revision), ..) => Given::Revision(revision),
-            (None, Slot::Config, None) | (None, Slot::Telemetry, _) => Given::Empty,
+            (None, Slot::Config, None) => return Ok(None),
+            (None, Slot::Telemetry, _) => Given::Empty,
             (None, Slot::Config, Some(hash)) if plan.is_empty_config(&hash) => Given::Empty,
             (None, Slot::Config, Some(hash)) => {
                 if !by_hash.contains_key(&hash) && by_hash.len() < MAX_LOOKUPS {
-                    let found = self.store.revision_with_hash(hash.clone()).await?;
-                    by_hash.insert(hash.clone(), found.map_or(Given::Unknown, Given::Revision));
+                    by_hash.insert(hash.clone(), self.store.revision_with_hash(hash.clone()).await?);
                 }
-                by_hash.get(&hash).copied().unwrap_or(Given::Unknown)
+                return Ok(by_hash.get(&hash).copied().flatten().map(Given::Revision));
             }
             (None, Slot::Package(_), _) => installed_package(agent, plan, assignment.id),
             (None, Slot::Opamp | Slot::Other, _) => Given::Unknown,
-        })
+        }))
     }
+}
+
+/// What a rollback gives an agent that runs no revision, unless a baseline can be saved for it.
+fn outsider(agent: Arc<LiveAgent>, local_only: Option<&[u8]>) -> (Given, Option<Outsider>) {
+    let attributes = attributes(&agent);
+    if bridge::is_bridge(&attributes) {
+        // The guard saves its resources with each offer.
+        return (Given::Empty, None);
+    }
+    let is_remote = agent.read(|session| {
+        session.config_hash().is_some_and(|hash| !hash.is_empty() && Some(hash) != local_only)
+    });
+    let name = attributes.text("service.name").unwrap_or_default();
+    let is_collector = name.contains("otelcol") || name.contains("collector");
+    (if is_remote { Given::Unknown } else { Given::Empty }, Some(Outsider { agent, is_remote, is_collector }))
 }
 
 fn attributes(agent: &LiveAgent) -> model::Attributes {

@@ -5,6 +5,7 @@ use api::assignments::{
     RevisionRef, StagedPreview,
 };
 use api::components::CheckedPreview;
+use api::impact::{Impact, ImpactPreview};
 use axum::Json;
 use axum::extract::State;
 use model::assignment::DEFAULT_BATCH_PERCENT;
@@ -17,6 +18,7 @@ use store::{AgentQuery, PreviewOutcome};
 use super::assignments::{find, percent, revision_of, selector};
 use super::strategy;
 use crate::configs::Plan;
+use crate::configs::impact::{self, Refused};
 use crate::configs::missing_components;
 use crate::configs::preview::Proposal;
 use crate::context::Context;
@@ -73,15 +75,15 @@ pub(super) async fn agents(
     Ok(Json(AssignedPage { items: items.collect(), next_cursor: page.next_cursor, total: page.total }))
 }
 
-/// Previews which agents would get a revision, and why others would not. Changes nothing.
+/// Previews what a revision would delete or stop, which agents would get it, and why others would not. Changes nothing.
 #[utoipa::path(post, path = "/assignments/preview", operation_id = "preview_assignment", tag = "assignments",
     request_body = StagedPreview, responses((status = OK, description = "The agents that would receive \
-         it.", body = CheckedPreview)))]
+         it.", body = ImpactPreview)))]
 pub(super) async fn preview(
     State(context): State<Context>,
     _: Caller,
     Body(request): Body<StagedPreview>,
-) -> Result<Json<CheckedPreview>, ApiError> {
+) -> Result<Json<ImpactPreview>, ApiError> {
     let StagedPreview {
         config,
         revision,
@@ -104,7 +106,20 @@ pub(super) async fn preview(
     let limit = limit.unwrap_or(100).clamp(1, 500);
     let selector = selector(&text)?;
     let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
-    let found = context.configs.preview(proposal, row.id, limit).await?;
+    let mut found = context.configs.preview(proposal, row.id, limit).await?;
+    let (impact, refused) = match slot {
+        Slot::Config => context.configs.impact(impact::scope(&plan, proposal), row.id, limit).await?,
+        _ => (Impact::default(), Refused::new()),
+    };
+    for (agent, _) in refused.values() {
+        let count = match agent.connected {
+            _ if agent.revision == Some(row.id) => &mut found.has,
+            true => &mut found.gets,
+            false => &mut found.offline,
+        };
+        *count = count.saturating_sub(1);
+        found.not_configurable += 1;
+    }
     let canaries = match how.canary().map(Selector::parse) {
         Some(Ok(canary)) => {
             let both = Selector::try_new([selector.requirements(), canary.requirements()].concat());
@@ -126,20 +141,22 @@ pub(super) async fn preview(
         overridden: found.overridden,
         batches: u32::try_from(stages.len()).unwrap_or(u32::MAX),
         total: found.matched,
-        agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent)).collect(),
+        agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent, &refused)).collect(),
     };
     let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
-    Ok(Json(CheckedPreview {
-        preview,
-        missing_components,
-        stages,
-        strategy: strategy::in_effect(&how, percent),
-    }))
+    let mut answer = ImpactPreview::default();
+    answer.impact = impact;
+    answer.checked =
+        CheckedPreview { preview, missing_components, stages, strategy: strategy::in_effect(&how, percent) };
+    Ok(Json(answer))
 }
 
-fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent) -> PreviewAgent {
+fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &Refused) -> PreviewAgent {
     let said = |text: String| (!text.is_empty()).then_some(text);
     let (outcome, reason) = match agent.outcome {
+        _ if refused.contains_key(&agent.uid) => {
+            ("not configurable", refused.get(&agent.uid).map(|(_, reason)| reason.clone()))
+        }
         PreviewOutcome::Gets => ("gets", None),
         PreviewOutcome::Has => ("has it", None),
         PreviewOutcome::Offline => ("offline", Some("receives it on reconnect".to_owned())),

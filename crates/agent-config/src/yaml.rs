@@ -4,9 +4,10 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use agent_config::{Format, document};
 use model::document::tree::{Entry, Meaning, Node, Place, Scalar, Value};
 use model::document::yaml::Budget;
+
+use crate::{Format, document};
 
 /// Largest printed document. Aliases can multiply a small file.
 const MAX_PRINTED: usize = 16 << 20;
@@ -27,30 +28,41 @@ fn node(value: Value) -> Arc<Node> {
 }
 
 /// A string that the Collector takes literally.
-pub(crate) fn literal(text: &str) -> Arc<Node> {
+pub fn literal(text: &str) -> Arc<Node> {
     node(Value::Scalar(Scalar { text: text.replace('$', "$$"), is_text: true }))
 }
 
 /// A number, a boolean, or a string in which the Collector expands `${…}`.
-pub(crate) fn plain(text: impl ToString) -> Arc<Node> {
+pub fn plain(text: impl ToString) -> Arc<Node> {
     node(Value::Scalar(Scalar { text: text.to_string(), is_text: false }))
 }
 
-pub(crate) fn list(items: impl IntoIterator<Item = Arc<Node>>) -> Arc<Node> {
+/// A list of these items.
+pub fn list(items: impl IntoIterator<Item = Arc<Node>>) -> Arc<Node> {
     node(Value::List(items.into_iter().collect()))
 }
 
-pub(crate) fn map<'a>(entries: impl IntoIterator<Item = (&'a str, Arc<Node>)>) -> Arc<Node> {
+/// A map of these entries.
+pub fn map<'a>(entries: impl IntoIterator<Item = (&'a str, Arc<Node>)>) -> Arc<Node> {
     let entry = |(key, value): (&str, _)| Entry { key: key.to_owned(), place: Place::default(), value };
     node(Value::Map(entries.into_iter().map(entry).collect()))
 }
 
 /// Returns `root` with the value at `path` replaced. Missing maps are created.
-pub(crate) fn set(root: Option<&Node>, path: &[&str], value: Arc<Node>) -> Arc<Node> {
+pub fn set(root: Option<&Node>, path: &[&str], value: Arc<Node>) -> Arc<Node> {
     let Some((key, rest)) = path.split_first() else { return value };
     let value = set(root.and_then(|root| root.at(&[key])), rest, value);
     let others = root.map_or(&[][..], Node::entries).iter().filter(|entry| entry.key != *key);
     map(others.map(|entry| (entry.key.as_str(), entry.value.clone())).chain([(*key, value)]))
+}
+
+/// Returns `root` without the value at `path`.
+pub fn remove(root: &Arc<Node>, path: &[&str]) -> Arc<Node> {
+    let Some((key, parent)) = path.split_last().filter(|_| root.at(path).is_some()) else {
+        return root.clone();
+    };
+    let others = root.at(parent).map_or(&[][..], Node::entries).iter().filter(|entry| entry.key != *key);
+    set(Some(root), parent, map(others.map(|entry| (entry.key.as_str(), entry.value.clone()))))
 }
 
 /// Prints a tree in block style.

@@ -1,0 +1,57 @@
+//! What a change of configuration would delete, stop or withhold: the first part of every preview.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::components::CheckedPreview;
+
+/// The destructive effects of assigning, pinning, rolling back or clearing a configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Impact {
+    /// Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
+    pub deleted_resources: ImpactList,
+    /// Collectors that would stop collecting. `detail` is the reason.
+    pub stopped_collectors: ImpactList,
+    /// Agents that would be offered nothing, because the configuration is not for their kind. `detail` is the reason.
+    pub withheld: ImpactList,
+}
+
+/// The effects of one kind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ImpactList {
+    /// How many there are.
+    pub total: u64,
+    /// The first ones; connected agents come first.
+    pub items: Vec<ImpactItem>,
+}
+
+/// One effect on one agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ImpactItem {
+    /// The agent.
+    pub instance_uid: String,
+    /// `service.name`.
+    pub name: Option<String>,
+    /// `host.name`.
+    pub host: Option<String>,
+    /// Whether it is connected.
+    pub connected: bool,
+    /// The resource or the reason.
+    pub detail: String,
+}
+
+/// Response of `POST /assignments/preview`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ImpactPreview {
+    /// What the rollout would delete, stop or withhold.
+    #[serde(default)]
+    pub impact: Impact,
+    /// Who would get the revision.
+    #[serde(flatten)]
+    pub checked: CheckedPreview,
+}

@@ -1,0 +1,192 @@
+//! A simulated Kubernetes OpAMP Bridge in operator mode, with its cluster. It polls over HTTP when the test says so.
+//!
+//! Like the real one, it has a new instance_uid and no config hash after each start. Its health is fresh in every poll,
+//! but it sends its effective configuration only at start, after an offer and for ReportFullState. An offer deletes each
+//! resource that it lacks, if the Bridge found that one at start or has applied it, even when other resources fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use model::document::yaml;
+use opamp_proto::wire::{self, AgentCapabilities as Bit, AgentToServer, RemoteConfigStatuses};
+use serde_json::{Value, json};
+use testkit::obedient::uid;
+use testkit::raw::Connection;
+
+use crate::world::{World, attribute};
+
+pub(super) const MANAGED: &str = "opentelemetry.io/opamp-managed";
+pub(super) const REPORTING: &str = "opentelemetry.io/opamp-reporting";
+
+/// An `OpenTelemetryCollector` with a label. Tests tell its versions apart by the image.
+pub(super) fn resource(label: &str, image: &str) -> Value {
+    json!({ "kind": "OpenTelemetryCollector", "metadata": { "labels": { label: "true" } }, "spec": { "image": image } })
+}
+
+pub(super) struct Bridge {
+    pub(super) address: SocketAddr,
+    authorization: String,
+    pub(super) capabilities: u64,
+    /// The cluster's resources by `NAMESPACE/NAME`.
+    pub(super) cluster: BTreeMap<String, Value>,
+    /// What the Bridge has deleted.
+    pub(super) deleted: Vec<String>,
+    /// How many offers it has received.
+    pub(super) offers: usize,
+    /// If set, it reports this instead of the cluster, even for ReportFullState.
+    pub(super) stale: Option<BTreeMap<String, Value>>,
+    starts: u32,
+    sequence_num: u64,
+    known: BTreeSet<String>,
+    status: Option<wire::RemoteConfigStatus>,
+    owes_state: bool,
+    owes_config: bool,
+}
+
+impl Bridge {
+    /// A Bridge whose cluster has these managed resources, with the image `original`.
+    pub(super) fn new(world: &World, names: &[&str]) -> Self {
+        let bits = [
+            Bit::ReportsStatus,
+            Bit::ReportsHealth,
+            Bit::ReportsEffectiveConfig,
+            Bit::AcceptsRemoteConfig,
+            Bit::ReportsRemoteConfig,
+        ];
+        let mut bridge = Self {
+            address: world.opamp,
+            authorization: world.bearer(),
+            capabilities: bits.iter().map(|bit| *bit as u64).sum(),
+            cluster: names.iter().map(|name| ((*name).to_owned(), resource(MANAGED, "original"))).collect(),
+            deleted: Vec::new(),
+            offers: 0,
+            stale: None,
+            starts: 0,
+            sequence_num: 0,
+            known: BTreeSet::new(),
+            status: None,
+            owes_state: true,
+            owes_config: true,
+        };
+        bridge.restart();
+        bridge
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.known =
+            self.cluster.iter().filter(|(_, it)| is_managed(it)).map(|(name, _)| name.clone()).collect();
+        (self.starts, self.sequence_num, self.status, self.owes_state) = (self.starts + 1, 0, None, true);
+    }
+
+    /// Its path in the API.
+    pub(super) fn path(&self) -> String {
+        format!("/agents/{}", uid(self.starts))
+    }
+
+    /// `NAMESPACE/NAME=IMAGE` for each resource.
+    pub(super) fn images(&self) -> String {
+        let all =
+            self.cluster.iter().map(|(name, it)| format!("{name}={}", it["spec"]["image"].as_str().unwrap()));
+        all.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Its next message.
+    pub(super) fn report(&mut self) -> AgentToServer {
+        let component =
+            |name: &String| (name.clone(), wire::ComponentHealth { healthy: true, ..Default::default() });
+        let component_health_map = self.cluster.keys().map(component).collect();
+        let file = |(name, resource): (&String, &Value)| {
+            let mut resource = resource.clone();
+            (resource["metadata"]["resourceVersion"], resource["status"]) =
+                (json!("1"), json!({ "version": "1" }));
+            let (body, content_type) = (resource.to_string().into(), "yaml".to_owned());
+            (name.clone(), wire::AgentConfigFile { body, content_type, ..Default::default() })
+        };
+        let config_map = self.stale.as_ref().unwrap_or(&self.cluster).iter().map(file).collect();
+        let is_full = std::mem::take(&mut self.owes_state);
+        let has_config = std::mem::take(&mut self.owes_config) || is_full;
+        self.sequence_num += 1;
+        AgentToServer {
+            instance_uid: uid(self.starts).to_bytes(),
+            sequence_num: self.sequence_num - 1,
+            capabilities: self.capabilities,
+            agent_description: is_full.then(|| wire::AgentDescription {
+                identifying_attributes: vec![attribute(
+                    "service.name",
+                    "io.opentelemetry.operator-opamp-bridge",
+                )],
+                non_identifying_attributes: vec![
+                    attribute("opentelemetry.io/opamp.bridge.mode", "operator"),
+                    attribute("host.name", &format!("bridge-{}", self.starts)),
+                ],
+            }),
+            health: Some(wire::ComponentHealth {
+                healthy: true,
+                status_time_unix_nano: self.sequence_num,
+                component_health_map,
+                ..Default::default()
+            }),
+            effective_config: has_config
+                .then_some(wire::EffectiveConfig { config_map: Some(wire::AgentConfigMap { config_map }) }),
+            remote_config_status: self.status.clone().filter(|_| has_config),
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn poll(&mut self) {
+        let answer = self.exchange().await;
+        self.receive(answer);
+    }
+
+    /// Polls without acting on the answer.
+    pub(super) async fn exchange(&mut self) -> wire::ServerToAgent {
+        let report = self.report();
+        let headers = [("authorization", self.authorization.as_str())];
+        Connection::to(self.address).await.exchange(&headers, &report).await.message()
+    }
+
+    pub(super) fn receive(&mut self, message: wire::ServerToAgent) {
+        self.owes_state = message.flags & wire::ServerToAgentFlags::ReportFullState as u64 != 0;
+        let Some(offer) = message.remote_config else { return };
+        self.offers += 1;
+        if self.status.as_ref().is_some_and(|status| status.last_remote_config_hash == offer.config_hash) {
+            return;
+        }
+        let files = offer.config.unwrap_or_default().config_map;
+        let failed: Vec<_> =
+            files.iter().filter(|(name, file)| self.apply(name, &file.body).is_none()).collect();
+        for name in self.known.iter().filter(|name| !files.contains_key(*name)) {
+            if self.cluster.get(name).is_some_and(is_managed) {
+                self.cluster.remove(name);
+                self.deleted.push(name.clone());
+            }
+        }
+        let status =
+            if failed.is_empty() { RemoteConfigStatuses::Applied } else { RemoteConfigStatuses::Failed };
+        self.status = Some(wire::RemoteConfigStatus {
+            last_remote_config_hash: offer.config_hash,
+            status: status.into(),
+            error_message: failed.iter().map(|(name, _)| format!("cannot apply {name}. ")).collect(),
+        });
+        self.owes_config = true;
+    }
+
+    /// Creates or updates a resource. The API server refuses the image `typo`, and a new resource with a version.
+    fn apply(&mut self, name: &str, body: &[u8]) -> Option<()> {
+        let root = yaml::parse(std::str::from_utf8(body).ok()?, 0, &mut Default::default()).ok()?.root?;
+        let image = root.at(&["spec", "image"])?.text().filter(|image| *image != "typo")?;
+        root.at(&["metadata", "labels", MANAGED])?;
+        let is_allowed = match self.cluster.get(name) {
+            Some(existing) => is_managed(existing),
+            None => name.contains('/') && root.at(&["metadata", "resourceVersion"]).is_none(),
+        };
+        is_allowed.then(|| {
+            self.cluster.insert(name.to_owned(), resource(MANAGED, image));
+            self.known.insert(name.to_owned());
+        })
+    }
+}
+
+fn is_managed(resource: &Value) -> bool {
+    resource["metadata"]["labels"][MANAGED] == "true"
+}

@@ -1,0 +1,199 @@
+//! What agents ran before a rollout, where that is no revision: a Collector's local or foreign configuration, and the
+//! resources that a revision replaces on an OpAMP Bridge. A baseline is sealed and stored before the offer that replaces
+//! it is sent. The plan holds those of rollouts that were rolled back.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use agent_config::bridge::Files;
+use agent_config::{ConfigFiles, restore};
+use bytes::Bytes;
+use model::{AssignmentId, RevisionId};
+use opamp_proto::server::ConfigOffer;
+use opamp_proto::wire::{AgentConfigMap, AgentRemoteConfig, EffectiveConfig, Message as _};
+use opamp_proto::{InstanceUid, Part};
+use opamp_server::Server;
+use server_base::lock;
+use server_base::secrets::Sealer;
+use store::assignments::AgentBaseline;
+use store::{Store, StoreError};
+
+use super::guard::Attempt;
+use super::secrets::Secrets;
+use super::{Configs, Plan};
+use crate::opamp::{Endpoint, LiveAgent};
+
+const SEALED_AS: &str = "agent-baseline";
+/// Effective configurations that are held in memory at once.
+const CHUNK: usize = 500;
+
+/// The baselines of rollouts that were rolled back.
+#[derive(Default)]
+pub(super) struct Baselines {
+    configs: HashMap<InstanceUid, Vec<(AssignmentId, Arc<ConfigOffer>)>>,
+    /// Oldest revision first.
+    resources: HashMap<InstanceUid, Vec<Replaced>>,
+}
+
+/// The resources that the revision with this hash replaced on a Bridge.
+struct Replaced {
+    assignment: AssignmentId,
+    hash: Vec<u8>,
+    files: Files,
+}
+
+impl std::fmt::Debug for Baselines {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Baselines").finish_non_exhaustive()
+    }
+}
+
+impl Baselines {
+    pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
+        let open = |sealed: Vec<u8>| {
+            let bytes = sealer.open_own(SEALED_AS, sealed).ok();
+            bytes
+                .and_then(|bytes| AgentConfigMap::decode(&bytes[..]).ok())
+                .ok_or(StoreError::Corrupt("baseline"))
+        };
+        let (mut all, mut by_hash) = (Self::default(), HashMap::new());
+        for AgentBaseline { assignment, uid, revision, hash, sealed } in store.rolled_back_baselines().await?
+        {
+            if revision.is_some() {
+                let files = open(sealed)?.config_map;
+                all.resources.entry(uid).or_default().push(Replaced { assignment, hash, files });
+                continue;
+            }
+            if !by_hash.contains_key(&hash) {
+                by_hash.insert(hash.clone(), ConfigOffer::with_hash(open(sealed)?, hash.clone().into()));
+            }
+            all.configs.entry(uid).or_default().push((assignment, by_hash[&hash].clone()));
+        }
+        Ok(all)
+    }
+
+    /// The configurations that rollbacks return an agent to, by assignment.
+    pub(super) fn configs(&self, uid: InstanceUid) -> &[(AssignmentId, Arc<ConfigOffer>)] {
+        self.configs.get(&uid).map_or(&[], Vec::as_slice)
+    }
+
+    /// The resources to restore on a Bridge, if the hash that it holds is that of a revision that was rolled back.
+    pub(super) fn resources(&self, uid: InstanceUid, held: &[u8]) -> Option<Files> {
+        let all = self.resources.get(&uid)?;
+        let assignment = all.iter().find(|one| one.hash == held)?.assignment;
+        let newest_first = all.iter().rev().filter(|one| one.assignment == assignment);
+        Some(newest_first.flat_map(|one| one.files.clone()).collect())
+    }
+}
+
+/// The baselines of Bridges that wait for the database.
+pub(super) type Unsaved = HashMap<InstanceUid, (AgentBaseline, Attempt)>;
+
+/// An agent that runs a configuration that is no revision.
+pub(super) struct Outsider {
+    pub(super) agent: Arc<LiveAgent>,
+    /// Whether it has that configuration from some server, and not from local files.
+    pub(super) is_remote: bool,
+    /// Whether its name is that of a Collector.
+    pub(super) is_collector: bool,
+}
+
+impl Outsider {
+    /// The stored effective configuration, unless it may be outdated and would be offered as it is.
+    fn current(&self, stored: Option<Bytes>) -> Option<Bytes> {
+        let reported = self.agent.read(|session| session.part(Part::EffectiveConfig).cloned());
+        let is_current =
+            |stored: &Bytes| reported.is_some_and(|it| self.agent.data().is_stored_as(&it, stored));
+        stored.filter(|stored| !self.is_remote || is_current(stored))
+    }
+}
+
+/// The hash and the sealed files that restore a stored effective configuration.
+fn seal(secrets: &Secrets, effective: Option<&Bytes>, outsider: &Outsider) -> Option<(Vec<u8>, Vec<u8>)> {
+    let files: ConfigFiles = match effective {
+        Some(bytes) => restore::restore(
+            &EffectiveConfig::decode(bytes.clone()).ok()?.config_map?.config_map,
+            outsider.is_remote,
+        )?,
+        // Its local files may have pipelines, and the empty map would stop it.
+        None => restore::local_only().filter(|_| outsider.is_collector && !outsider.is_remote)?,
+    };
+    // Stored secrets were scrubbed to their references, which this fills in again.
+    let offer = AgentRemoteConfig::decode(secrets.offer(&files).ok()?.encoded().clone()).ok()?;
+    Some((
+        offer.config_hash.to_vec(),
+        secrets.sealer.seal(SEALED_AS, &offer.config?.encode_to_vec()).ok()?.ciphertext,
+    ))
+}
+
+impl Configs {
+    /// Stores the baselines of agents that an assignment is about to release. Returns those that have one.
+    pub(super) async fn save_configs(
+        &self,
+        plan: &Plan,
+        assignment: AssignmentId,
+        mut outsiders: Vec<Outsider>,
+    ) -> Result<HashSet<InstanceUid>, StoreError> {
+        let mut saved = HashSet::new();
+        while !outsiders.is_empty() {
+            let chunk = outsiders.split_off(outsiders.len().saturating_sub(CHUNK));
+            let uids = chunk.iter().map(|one| one.agent.instance_uid()).collect();
+            let (mut stored, secrets) = (self.store.effective_configs(uids).await?, plan.secrets.clone());
+            let seal_all = move || {
+                let mut known = HashMap::new();
+                let baseline = |one: &Outsider| {
+                    let uid = one.agent.instance_uid();
+                    let effective = one.current(stored.remove(&uid));
+                    let entry = known.entry((effective.clone(), one.is_remote, one.is_collector));
+                    let (hash, sealed) =
+                        entry.or_insert_with(|| seal(&secrets, effective.as_ref(), one)).clone()?;
+                    Some(AgentBaseline { assignment, uid, revision: None, hash, sealed })
+                };
+                chunk.iter().filter_map(baseline).collect::<Vec<_>>()
+            };
+            let baselines =
+                tokio::task::spawn_blocking(seal_all).await.map_err(|_| StoreError::Missing("a baseline"))?;
+            saved.extend(baselines.iter().map(|one| one.uid));
+            if !baselines.is_empty() {
+                self.store.put_baselines(baselines).await?;
+            }
+        }
+        Ok(saved)
+    }
+
+    /// Queues the resources that a revision is about to replace on a Bridge.
+    pub(super) fn save_resources(
+        &self,
+        uid: InstanceUid,
+        (assignment, revision): (AssignmentId, RevisionId),
+        attempt: Attempt,
+        config_map: Files,
+    ) {
+        let encoded = AgentConfigMap { config_map }.encode_to_vec();
+        if let Ok(sealed) =
+            self.plan().secrets.sealer.seal(SEALED_AS, &encoded).map(|sealed| sealed.ciphertext)
+        {
+            let baseline =
+                AgentBaseline { assignment, uid, revision: Some(revision), hash: attempt.0.to_vec(), sealed };
+            lock(&self.unsaved).insert(uid, (baseline, attempt));
+            self.wake.notify_one();
+        }
+    }
+
+    /// Stores what is queued, and lets the offers to those Bridges go on. After an error their next report queues it again.
+    pub(super) async fn flush_baselines(&self, server: &Server<Endpoint>) -> Result<(), StoreError> {
+        let unsaved = std::mem::take(&mut *lock(&self.unsaved));
+        if unsaved.is_empty() {
+            return Ok(());
+        }
+        self.store.put_baselines(unsaved.values().map(|(baseline, _)| baseline.clone()).collect()).await?;
+        for (uid, (_, attempt)) in unsaved {
+            let Some(agent) = server.agents().get(uid) else { continue };
+            if let Some(bridge) = agent.data().placed().as_mut().and_then(|placed| placed.bridge.as_mut()) {
+                bridge.saved = Some(attempt);
+            }
+            self.offer_again(&agent);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,226 @@
+//! The last check before a session gets a configuration to offer, whatever decided on it: an offer removes nothing that
+//! no operator asked to remove. If that is not certain, nothing is offered and the agent's state has the reason.
+//!
+//! An offer to an OpAMP Bridge is composed from the effective configuration in the report at hand, never from the stored
+//! one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state. It keeps
+//! the revision's hash, so a change to the other resources is no reason to offer it again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use agent_config::bridge::{self, Change, Files};
+use bytes::Bytes;
+use model::assignment::{By, Desired};
+use model::{Assignment, AssignmentState, UnixMillis};
+use opamp_proto::Part;
+use opamp_proto::server::ConfigOffer;
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
+use opamp_server::StatusReport;
+
+use super::placed::{Placed, fit_for_people};
+use super::{Configs, Plan};
+use crate::opamp::LiveAgent;
+
+const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
+const SAVING: &str = "saving the Bridge's resources for a rollback";
+
+/// Why an agent is not offered what it is to run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Withheld {
+    /// It cannot take it.
+    Unsuitable(String),
+    /// An offer is not safe yet.
+    Pending(String),
+    /// It has nothing from this assignment that could be taken back.
+    Unneeded,
+}
+
+/// A revision's hash and the start of its rollout.
+pub(super) type Attempt = (Bytes, UnixMillis);
+
+/// Kept with a live Bridge.
+#[derive(Debug, Default)]
+pub(super) struct Bridge {
+    /// The resources in its latest health report.
+    listed: BTreeSet<String>,
+    /// Whether it was asked for its effective configuration and has not answered.
+    asked: bool,
+    /// The hash of the last offer, and the resources that offers create and no report has shown yet.
+    creating: (Bytes, Files),
+    /// The offer whose baseline is stored.
+    pub(super) saved: Option<Attempt>,
+}
+
+/// What the session is to offer.
+type Verdict = Result<Option<Arc<ConfigOffer>>, Withheld>;
+
+impl Configs {
+    /// Tells the session what it may offer of `placed.offer`. A connection is not woken for nothing (S12).
+    pub(super) fn guard(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        placed: &mut Placed,
+        report: Option<&StatusReport<'_>>,
+    ) {
+        let refusal = refusal(agent, plan, placed);
+        let wanted = placed.offer.clone().filter(|_| placed.rolled_back.is_none() && refusal.is_none());
+        let verdict = if !agent.data().is_approved() {
+            Ok(None)
+        } else if agent.read(|session| session.part(Part::Description).is_none()) {
+            // It may be a Bridge. A reconnecting agent describes itself in its next message.
+            let is_late = report.is_some_and(|report| !report.is_first());
+            Err(Withheld::Pending(if is_late { "the agent has not described itself" } else { "" }.to_owned()))
+        } else if let Some(bridge) = &mut placed.bridge {
+            self.for_bridge(agent, plan, bridge, (placed.desired, wanted), report)
+        } else {
+            for_others(agent, plan, placed, wanted)
+        };
+        placed.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
+        let offer = verdict.ok().flatten();
+        placed.was_offered |= offer.is_some();
+        if agent.read(|session| session.offered().map(|(told, _)| told) != offer.as_ref()) {
+            agent.offer_config(offer);
+        }
+    }
+
+    fn for_bridge(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        bridge: &mut Bridge,
+        (desired, wanted): (Desired, Option<Arc<ConfigOffer>>),
+        report: Option<&StatusReport<'_>>,
+    ) -> Verdict {
+        let (reported, is_relisted) = bridge.observe(report);
+        let (held, told) = agent.read(|session| {
+            (
+                session.config_hash().unwrap_or_default().to_vec(),
+                session.offered().map(|(told, _)| told.clone()),
+            )
+        });
+        if bridge.creating.0 == held {
+            bridge.creating.1.clear();
+        }
+        let restored = plan.baselines.resources(agent.instance_uid(), &held);
+        // A rollback restores resources even if the assignment that decides next has nothing to offer.
+        let (desired, wanted) = match wanted {
+            Some(wanted) => (desired, wanted),
+            None if restored.is_some() => (Desired::Unmanaged, plan.empty.clone()),
+            None => return Ok(None),
+        };
+        let (hash, told) = (wanted.hash(), told.filter(|told| told.hash() == wanted.hash()));
+        if *hash == held {
+            // The session sends nothing that the agent holds.
+            return Ok(told.or(Some(wanted)));
+        }
+        let is_rollback = restored.is_some();
+        let change = change(agent, plan, (desired, &wanted), &held, restored.unwrap_or_default());
+        if change == Change::default() && desired.revision().is_none() {
+            return Err(Withheld::Unneeded);
+        }
+        let Some(reported) = reported else {
+            let is_status = report.is_some_and(|report| report.changed().contains(Part::RemoteConfigStatus));
+            if told.is_some() && !is_relisted && !is_status {
+                return Ok(told);
+            }
+            if !std::mem::replace(&mut bridge.asked, true) {
+                agent.request_effective_config();
+            }
+            return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
+        };
+        let mut config_map =
+            change.offer(&reported, &bridge.listed).map_err(|why| Withheld::Pending(fit_for_people(&why)))?;
+        if let Desired::Revision(By::Assignment(id), revision) = desired
+            && let Some(attempt) = plan.assignment(id).map(|one| (hash.clone(), one.rollout_started))
+            && !is_rollback
+            && bridge.saved.as_ref() != Some(&attempt)
+        {
+            self.save_resources(agent.instance_uid(), (id, revision), attempt, change.replaced(&reported));
+            return Err(Withheld::Pending(SAVING.to_owned()));
+        }
+        // The report may predate an earlier offer, and this one would then delete what that one creates.
+        let mut creating = std::mem::take(&mut bridge.creating.1);
+        creating.extend(change.set);
+        creating.retain(|name, _| !reported.contains_key(name) && !change.delete.contains(name));
+        config_map.extend(creating.clone());
+        bridge.creating = (hash.clone(), creating);
+        Ok(Some(ConfigOffer::with_hash(wire::AgentConfigMap { config_map }, hash.clone())))
+    }
+}
+
+impl Bridge {
+    /// Takes in a report. Returns its effective configuration, and whether its health lists other resources.
+    fn observe(&mut self, report: Option<&StatusReport<'_>>) -> (Option<Files>, bool) {
+        let Some(report) = report else { return (None, false) };
+        let listed = report.part(Part::Health).map(bridge::listed).filter(|listed| *listed != self.listed);
+        let is_relisted = listed.map(|listed| self.listed = listed).is_some();
+        let effective = report.part::<wire::EffectiveConfig>(Part::EffectiveConfig);
+        // A full state without it means that the Bridge cannot list its resources: ask again after a heartbeat.
+        self.asked &= effective.is_none() && report.raw(Part::Description).is_some();
+        (effective.map(|effective| effective.config_map.unwrap_or_default().config_map), is_relisted)
+    }
+}
+
+/// Why the agent cannot take the revision that it is to run, or that it is waiting for.
+fn refusal(agent: &LiveAgent, plan: &Plan, placed: &Placed) -> Option<String> {
+    let revision = match placed.desired {
+        Desired::Waiting(id) => plan.assignment(id).and_then(Assignment::goal),
+        other => other.revision(),
+    };
+    let (known, is_bridge) = (plan.revision(revision?)?, placed.bridge.is_some());
+    let (is_described, capabilities) =
+        agent.read(|session| (session.part(Part::Description).is_some(), session.capabilities()));
+    if is_bridge && !capabilities.has(Bit::ReportsEffectiveConfig) {
+        let why = "the Bridge does not report its resources, so an offer could delete them; enable its \
+                   ReportsEffectiveConfig capability";
+        return Some(why.to_owned());
+    }
+    match &known.contents {
+        Some(contents) => contents.refusal(is_bridge).filter(|_| is_described),
+        None => is_bridge.then(|| "the revision's files cannot be read".to_owned()),
+    }
+}
+
+fn is_clearing(plan: &Plan, desired: Desired) -> bool {
+    let assignment = desired.assignment().and_then(|id| plan.assignment(id));
+    assignment.is_some_and(|one| one.state == AssignmentState::Clearing)
+}
+
+fn for_others(agent: &LiveAgent, plan: &Plan, placed: &Placed, wanted: Option<Arc<ConfigOffer>>) -> Verdict {
+    agent.read(|session| {
+        let held = session.config_hash().unwrap_or_default();
+        let never_had_any =
+            held.is_empty() && session.is_complete() && session.capabilities().has(Bit::ReportsRemoteConfig);
+        if never_had_any && !placed.was_offered && is_clearing(plan, placed.desired) {
+            return Err(Withheld::Unneeded);
+        }
+        Ok(wanted.or_else(|| plan.stranded(session.uid(), held)))
+    })
+}
+
+/// What operators asked a Bridge to do. `held` is the hash that it reports, and `set` what a rollback restores.
+fn change(
+    agent: &LiveAgent,
+    plan: &Plan,
+    (desired, wanted): (Desired, &ConfigOffer),
+    held: &[u8],
+    mut set: Files,
+) -> Change {
+    let contents = |id| plan.revision(id)?.contents.as_ref();
+    let delete = match desired {
+        Desired::Revision(_, id) => {
+            let offer = wire::AgentRemoteConfig::decode(wanted.encoded().clone()).unwrap_or_default();
+            set.extend(offer.config.unwrap_or_default().config_map);
+            contents(id).map(|contents| contents.deletions.clone())
+        }
+        // Only what this Bridge has from the assignment: one that connects later was in no plan.
+        Desired::Clear(id) if is_clearing(plan, desired) => plan
+            .given(id, agent.instance_uid())
+            .find(|id| plan.has_hash(*id, held))
+            .and_then(contents)
+            .map(|contents| contents.resources.clone()),
+        _ => None,
+    };
+    Change { set, delete: delete.unwrap_or_default() }
+}

@@ -1,0 +1,47 @@
+//! Previews of pinning an agent and of clearing an assignment. That of an assignment itself is in `reach`.
+
+use api::assignments::NewOverride;
+use api::impact::Impact;
+use axum::Json;
+use axum::extract::State;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart};
+use store::agents::affected::Scope;
+
+use super::assignments::{find, revision_of};
+use super::overrides::known_agent;
+use crate::context::Context;
+
+/// Stopped Collectors that are named.
+const NAMED: u32 = 100;
+
+/// Previews what deleting an assignment with `clear` would delete or stop. Changes nothing.
+#[utoipa::path(get, path = "/assignments/{id}/clear-preview", operation_id = "preview_clear", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")),
+    responses((status = OK, description = "What would be deleted or stopped.", body = Impact)))]
+pub(super) async fn of_clear(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<Impact>, ApiError> {
+    let plan = context.configs.plan();
+    Ok(Json(context.configs.clear_impact(find(&plan, &id)?, NAMED).await?))
+}
+
+/// Previews what pinning an agent to a revision would delete, stop or withhold. Changes nothing.
+#[utoipa::path(post, path = "/agents/{uid}/config/preview", operation_id = "preview_pin", tag = "assignments",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")), request_body = NewOverride,
+    responses((status = OK, description = "What would be deleted, stopped or withheld.", body = Impact)))]
+pub(super) async fn of_pin(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(uid): PathPart,
+    Body(NewOverride { config, revision }): Body<NewOverride>,
+) -> Result<Json<Impact>, ApiError> {
+    let uid = crate::context::instance_uid(&uid)?;
+    known_agent(&context, uid).await?;
+    super::configs::only_config(&config)?;
+    let (row, _) = revision_of(&context, &config, revision).await?;
+    Ok(Json(context.configs.impact(Scope::Agent(uid), row.id, NAMED).await?.0))
+}
