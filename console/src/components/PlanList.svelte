@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Plan, PlannedService } from '../lib/services';
   import { count, number, oneLine, visible } from '../lib/text';
+  import Notice from './Notice.svelte';
 
   const { plan }: { plan: Plan } = $props();
   const SIGNS = { new: '+', changed: '~', scaled: '~', unchanged: '=', removed: '−' };
@@ -10,6 +11,11 @@
   const what = (one: PlannedService): string => (one.change === 'removed' ? `${count(one.replicas_before, 'replica')} ${one.replicas_before === 1 ? 'is' : 'are'} stopped and removed; volumes are kept` : `${replicas(one)}, ${one.update}`);
 </script>
 
+{#if plan.destructive?.length}
+  <Notice tone="warn" title="Effects on data">
+    {#each plan.destructive as line, at (at)}<p><bdi>{visible(line)}</bdi></p>{/each}
+  </Notice>
+{/if}
 <ul aria-label="Plan">
   {#each plan.services as one (one.name)}
     <li class={one.change}>

@@ -15,3 +15,10 @@ test('each service with its change, its reach and what about it is another', () 
   expect(first).toContain('image nginx:1 → nginx:2');
   expect(second).toContain('old removed: 1 replica is stopped and removed; volumes are kept');
 });
+
+test('destructive changes come before the services', () => {
+  const services = [{ name: 'db', change: 'new' as const, changes: [], update: 'starts', hosts: [], replicas_before: 0, replicas_after: 1 }];
+  const destructive = ['db (`pgdata`) starts on a new, empty volume; `data` is kept'];
+  const { container } = render(PlanList, { plan: { project: 'shop', destructive, services, warnings: [], refusals: [], text: [] } });
+  expect(container.firstElementChild?.textContent).toContain(destructive[0]);
+});

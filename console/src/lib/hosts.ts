@@ -47,6 +47,16 @@ export interface Host {
   last_seen: string | null;
 }
 
+/** A project that Docker Compose created on a host. */
+export interface ComposeProject {
+  name: string;
+  directory: string;
+  containers: string[];
+  running: number;
+  volumes: string[];
+  adopted_as: string | null;
+}
+
 export interface HostLogLine {
   at: string;
   level: string;
@@ -87,6 +97,7 @@ export const hosts = {
   change: (host: string, change: HostChange, etag: string | null): Promise<Tagged<Host>> => api.write('PATCH', hostPath(host), change, etag),
   remove: (host: string, force = false): Promise<Tagged<void>> => api.write('DELETE', `${hostPath(host)}${force ? '?force=true' : ''}`),
   log: (host: string, limit: number): Promise<{ items: HostLogLine[] }> => api.get(`${hostPath(host)}/log?limit=${limit}`),
+  composeProjects: (host: string): Promise<{ items: ComposeProject[] }> => api.get(`${hostPath(host)}/compose-projects`),
   tokens: (): Promise<{ items: JoinToken[] }> => api.get('/join-tokens'),
   addToken: async (name: string, seconds: number, inPlaceOf: string): Promise<CreatedJoinToken> => {
     const whose = inPlaceOf ? { for_host: inPlaceOf } : name ? { host_name: name } : {};

@@ -102,6 +102,8 @@ export interface PlannedService {
 
 export interface Plan {
   project: string;
+  /** Volumes that start empty, files that are deleted and foreign containers that are stopped. */
+  destructive?: string[];
   services: PlannedService[];
   warnings: string[];
   /** Why it would not begin; empty: it would. */
@@ -129,6 +131,13 @@ export interface ProjectSecret {
   used_by: string[];
   created_by: string;
   created_at: string;
+}
+
+/** The hosts and projects that get a registry's credential. */
+export interface RegistryGrant {
+  registry: string;
+  hosts: string[];
+  projects: string[];
 }
 
 export interface Registry {
@@ -169,6 +178,8 @@ export const services = {
   removeSecret: (project: string, name: string): Promise<Tagged<void>> => api.write('DELETE', `${projectPath(project)}/secrets/${part(name)}`),
   registries: async (): Promise<Registry[]> => (await api.get<Items<Registry>>('/registries')).items,
   setRegistry: (registry: string, username: string, password: string): Promise<Tagged<void>> => api.write('PUT', '/registries', { registry, username, password }),
+  registryGrants: async (): Promise<RegistryGrant[]> => (await api.get<Items<RegistryGrant>>('/registry-grants')).items,
+  grantRegistry: (registry: string, hosts: string[], projects: string[]): Promise<Tagged<RegistryGrant>> => api.write('PATCH', `/registry-grants/${part(registry)}`, { hosts, projects }),
   removeRegistry: (registry: string): Promise<Tagged<void>> => api.write('DELETE', `/registries/${part(registry)}`),
 };
 

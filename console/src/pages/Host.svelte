@@ -3,6 +3,7 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import AuditList from '../components/AuditList.svelte';
+  import ComposeProjects from '../components/ComposeProjects.svelte';
   import CopyButton from '../components/CopyButton.svelte';
   import DrainPlan from '../components/DrainPlan.svelte';
   import FailoverStatus from '../components/FailoverStatus.svelte';
@@ -36,8 +37,8 @@
   async function read() {
     const one = await hosts.get(known ?? asked);
     known = one.value.id;
-    const [replicas, trail] = await Promise.all([hosts.replicas(one.value.name), audit.list({ object: `host/${one.value.name}`, limit: '20' }).catch(() => null)]);
-    return { ...one, replicas, trail };
+    const [replicas, compose, trail] = await Promise.all([hosts.replicas(one.value.name), hosts.composeProjects(known), audit.list({ object: `host/${one.value.name}`, limit: '20' }).catch(() => null)]);
+    return { ...one, replicas, compose: compose.items, trail };
   }
   const watched = new Watched(read);
   // Hints name hosts by id, and the address may have the name; the others cost a look, no more.
@@ -100,6 +101,7 @@
       <div class="two">
         <div>
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>
+          {#if watched.value.compose.length > 0}<Section title="Docker Compose projects"><ComposeProjects host={host.name} projects={watched.value.compose} /></Section>{/if}
           <Section title="Agents on this host"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
           <Section title="Host log"><HostLog {host} /></Section>
           {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History"><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}

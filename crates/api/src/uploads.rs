@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::services::{Deploy, TextFile};
+use crate::services::{Deploy, Plan, PlannedService, TextFile};
 
 /// Body of `POST /projects/{project}/deployments` and of `…/plan`: Compose files and what they refer to.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -46,6 +46,13 @@ pub struct DeployRequest {
     /// What `build:` sections refer to, and how to build. Without it, services that have `image:` are not built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<crate::builds::BuildInputs>,
+    /// The files, links and excluded paths in each upload, relative to it. With these a plan can name the files that
+    /// would be deleted before the blobs are sent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub upload_files: BTreeMap<String, Vec<String>>,
+    /// Take over a Docker Compose project, with its volumes and directories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopt: Option<crate::adoption::Adopt>,
 }
 
 impl From<Deploy> for DeployRequest {
@@ -69,6 +76,32 @@ impl From<Deploy> for DeployRequest {
 impl std::fmt::Debug for DeployRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("DeployRequest").field("files", &self.files.len()).finish_non_exhaustive()
+    }
+}
+
+/// What a deployment would do.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Plan)]
+#[non_exhaustive]
+pub struct DeployPlan {
+    /// The project.
+    pub project: String,
+    /// Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these.
+    #[serde(default)]
+    pub destructive: Vec<String>,
+    /// Each service, by name.
+    pub services: Vec<PlannedService>,
+    /// Warnings, with the file position if available.
+    pub warnings: Vec<String>,
+    /// Reasons the deployment would be rejected; empty if it can start.
+    pub refusals: Vec<String>,
+    /// Human-readable plan, one line per action.
+    pub text: Vec<String>,
+}
+
+impl From<Plan> for DeployPlan {
+    fn from(Plan { project, services, warnings, refusals, text }: Plan) -> Self {
+        Self { project, destructive: Vec::new(), services, warnings, refusals, text }
     }
 }
 

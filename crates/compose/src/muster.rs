@@ -9,8 +9,18 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 8] =
-    ["singleton", "placement", "update_order", "deadline", "health", "allow_host_paths", "domains", "jobs"];
+const SERVICE_KEYS: [&str; 10] = [
+    "singleton",
+    "share_volumes",
+    "wait_for_server",
+    "placement",
+    "update_order",
+    "deadline",
+    "health",
+    "allow_host_paths",
+    "domains",
+    "jobs",
+];
 
 /// Whether paths of hosts are allowed; read before mounts are.
 pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) -> bool {
@@ -33,6 +43,8 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
         match key.as_str() {
             _ if value.is_null() => {}
             "singleton" => draft.is_singleton = value.boolean(problems).unwrap_or(false),
+            "wait_for_server" => draft.container.wait_for_server = value.boolean(problems).unwrap_or(false),
+            "share_volumes" => draft.placement.share_volumes = value.boolean(problems).unwrap_or(false),
             "placement" => placement(&value, &mut draft.placement, problems),
             "update_order" => match value.text(problems).as_deref() {
                 Some("start_first" | "start-first") => draft.order = Some(Order::StartFirst),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{DesiredState, Section};
 use host_proto::id::ReplicaId;
+use host_proto::inventory::Inventory;
 use host_proto::message::{LeftVolume, NetSelftest, ReplicaStatus, SectionResult, StateApplied, TakenBlock};
 use host_proto::report::{ItemResult, ItemState, Outcome, RefusedReason, ReplicaReport, ReplicaState};
 
@@ -33,6 +34,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) blocks: Option<Vec<TakenBlock>>,
     /// Volumes that the state does not list; `None` while the engine does not say.
     pub(crate) left_volumes: Option<Vec<LeftVolume>>,
+    pub(crate) inventory: Option<Inventory>,
     pub(crate) duration_ms: u64,
 }
 
@@ -125,6 +127,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
         net_selftest: Some(pass.selftest),
         blocks: pass.blocks,
         left_volumes: pass.left_volumes,
+        inventory: pass.inventory,
         duration_ms: pass.duration_ms,
     }
 }
@@ -167,6 +170,7 @@ mod tests {
             selftest: NetSelftest::default(),
             blocks: None,
             left_volumes: None,
+            inventory: None,
             duration_ms: 5,
         }
     }

@@ -6,6 +6,7 @@ mod connect;
 mod create;
 pub mod events;
 pub mod exec;
+mod foreign;
 mod inspect;
 pub mod job;
 pub mod labels;
@@ -21,7 +22,7 @@ mod trouble;
 mod tunnel;
 pub mod volumes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -78,6 +79,10 @@ pub struct Engine {
     started: Mutex<BTreeSet<String>>,
     /// Containers that are stopped for a backup.
     held: Mutex<BTreeSet<String>>,
+    /// Restart policies of Compose containers, by id.
+    restart_policies: Mutex<HashMap<String, String>>,
+    /// Compose containers that were started again after a failed adoption.
+    resumed: Mutex<BTreeSet<String>>,
 }
 
 impl Engine {

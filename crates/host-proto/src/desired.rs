@@ -8,6 +8,7 @@ mod overrides;
 mod registry;
 mod replica;
 mod section;
+mod takeover;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -19,13 +20,14 @@ pub use net::{
     Action, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule, Network, Peer,
     PortRange, Protocol, RecordType, Route, RouteKind, Upstream, Where,
 };
-pub use overrides::{EngineOverrides, NAMESPACE_MODES, is_time_zone};
+pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone};
 pub use registry::registry_of;
 pub use replica::{
     Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountOptions, MountSource,
     Pull, ReplicaSpec, Resources, Restart, RestartPolicy, Security, Stop, Ulimit, UpdateOrder,
 };
 pub use section::{Section, SectionHashes};
+pub use takeover::{Original, Takeover};
 pub use volume::{Upload, VolumeKind, VolumeOrigin, is_sha256, volume_kind};
 
 use crate::id::{FileId, ReplicaId, ServiceId, VolumeId};
@@ -80,6 +82,9 @@ pub struct DesiredState {
     /// Containers.
     #[serde(default)]
     pub replicas: Vec<ReplicaSpec>,
+    /// Foreign containers that an adoption stops or restores.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub takeovers: Vec<Takeover>,
     /// Ports and names that traffic comes in by.
     #[serde(default)]
     pub routes: Vec<Route>,
@@ -117,6 +122,7 @@ impl DesiredState {
             volumes: Vec::new(),
             files: Vec::new(),
             replicas: Vec::new(),
+            takeovers: Vec::new(),
             routes: Vec::new(),
             ingress: None,
             certificates: Vec::new(),

@@ -12,6 +12,7 @@ pub mod desired;
 pub mod frame;
 pub mod generation;
 pub mod id;
+pub mod inventory;
 pub mod join;
 pub mod limits;
 mod liveness;

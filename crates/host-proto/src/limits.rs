@@ -41,6 +41,8 @@ pub const LOG_TAIL_LINES: u32 = 1000;
 pub const TAKEN_BLOCKS: usize = 512;
 /// Most volumes that a host says are left from what is not known any more.
 pub const LEFT_VOLUMES: usize = 512;
+/// Most foreign containers in a host's inventory.
+pub const FOREIGN_CONTAINERS: usize = 1024;
 /// Most items of an array in a message, except replicas and DNS records.
 pub const MAX_ITEMS: usize = 4096;
 /// Most replicas, and most DNS records, of a host.
@@ -53,6 +55,8 @@ pub const MAX_REPLICAS: usize = 65_536;
 pub const WORD: usize = 128;
 /// Longest name in characters: a path, an image, what a person calls an item.
 pub const NAME: usize = 512;
+/// Longest path of a mount in characters.
+pub const PATH: usize = 2000;
 /// Longest text for people in characters: an error in the engine's words, the reason of a goodbye.
 pub const TEXT: usize = 1000;
 /// Longest line of a host's own in characters; the agent keeps to it.

@@ -6,6 +6,7 @@
 //! One list is not cut: a replica that is not in a hello is taken as gone, so the session refuses a hello with too many.
 
 mod connection;
+mod inventory;
 mod lines;
 mod machine;
 mod states;

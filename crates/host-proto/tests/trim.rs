@@ -178,6 +178,11 @@ fn a_state_applied_without_measure_is_cut_and_what_is_cut_off_did_not_succeed() 
         "sections": { "volumes": ok, "files": ok, "networks": { "ok": false, "error": text() } },
         "replicas": many(replica(), 2), "removed": many("rep_1", 70_000), "blocks": blocks(),
         "left_volumes": many(json!({ "volume_id": "vol_1", "name": text() }), 600),
+        "inventory": { "volumes": [text()], "containers": [{
+            "id": text(), "name": text(), "image": text(),
+            "compose": { "project": text(), "service": text(), "directory": text(), "restart": text() },
+            "mounts": [{ "storage": { "volume": text(), "path": text() }, "target": text() }],
+        }] },
     });
     let ToServer::StateApplied(applied) = check("state_applied", applied) else { panic!() };
     let StateApplied { items, removed, sections, left_volumes, .. } = *applied;

@@ -140,6 +140,8 @@ pub(crate) enum Command {
     Deploy(DeployArgs),
     /// Show the plan for a Compose project
     Diff(DiffArgs),
+    /// Take over a project that Docker Compose runs on a host, with its data in place
+    Adopt(AdoptArgs),
     /// List, follow and abort deployments
     Deployments(DeploymentsArgs),
     /// List, inspect and remove projects
@@ -279,7 +281,7 @@ pub(crate) struct CommonArgs {
     /// Address pool for project networks, /16 or larger
     #[arg(long, env = "MUSTER_NETWORK_RANGE", default_value = control_plane::config::DEFAULT_NETWORK_RANGE, value_name = "CIDR")]
     pub(crate) network_range: String,
-    /// Address pool reserved for cross-host networking (not implemented), /24 or larger
+    /// Address pool for the mesh between hosts, /24 or larger
     #[arg(long, env = "MUSTER_MESH_RANGE", default_value = control_plane::config::DEFAULT_MESH_RANGE, value_name = "CIDR")]
     pub(crate) mesh_range: String,
     /// Number of threads serving agents [default: number of CPU cores]

@@ -53,6 +53,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Hosts(args) => command::hosting::hosts(args, global),
         Command::Mesh(args) => command::hosting::mesh(args, global),
         Command::Deploy(args) => command::hosting::deploy(args, global),
+        Command::Adopt(args) => command::hosting::adopt(args, global),
         Command::Diff(args) => command::hosting::diff(args, global),
         Command::Deployments(args) => command::hosting::deployments(args, global),
         Command::Projects(args) => command::hosting::projects(args, global),

@@ -93,6 +93,20 @@ pub enum Action {
         /// Also when it runs.
         force: bool,
     },
+    /// Disables the restart policy of an adopted container, and stops it.
+    Suspend {
+        /// The engine's id.
+        container: String,
+    },
+    /// Undoes [`Self::Suspend`].
+    Resume {
+        /// The engine's id.
+        container: String,
+        /// The restart policy that it had.
+        restart: String,
+        /// Whether it is started too.
+        start: bool,
+    },
 }
 
 impl Action {
@@ -110,6 +124,7 @@ impl Action {
                 | Self::RemoveFile { .. }
                 | Self::Stop { .. }
                 | Self::Kill { .. }
+                | Self::Suspend { .. }
                 | Self::RemoveContainer { .. }
         )
     }
@@ -130,6 +145,8 @@ impl fmt::Display for Action {
             Self::Start { .. } => f.write_str("start"),
             Self::Stop { grace_ms: Some(ms), .. } => write!(f, "stop within {} s", ms.div_ceil(1000)),
             Self::Stop { grace_ms: None, .. } => f.write_str("stop"),
+            Self::Suspend { .. } => f.write_str("stop for adoption"),
+            Self::Resume { .. } => f.write_str("restore after a failed adoption"),
             Self::Kill { .. } => f.write_str("kill"),
             Self::RemoveContainer { force: false, .. } => f.write_str("remove"),
             Self::RemoveContainer { force: true, .. } => f.write_str("remove by force"),

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use host_proto::desired::HealthCheck;
 use host_proto::id::{FileId, HostId, ReleaseId, ReplicaId, ServiceId, VolumeId};
+use host_proto::inventory::{ForeignContainer, StorageMount};
 use host_proto::message::TakenBlock;
 use host_proto::report::{HealthState, ResolvedImage};
 
@@ -28,12 +29,15 @@ impl<T> Seen<T> {
     }
 }
 
-/// What was seen on a host. Only objects with our label are named in full; of others only the names count, since a name
-/// can be taken.
+/// What was seen on a host. Of networks and volumes without our label only the names count, since a name can be taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actual {
     /// Our containers, also those that do not run.
     pub containers: Seen<Vec<Container>>,
+    /// Foreign containers that mount something or belong to a Compose project. Known when `containers` is.
+    pub foreign: Vec<ForeignContainer>,
+    /// The foreign containers that this agent has started again after a failed adoption, by the engine's id.
+    pub resumed: BTreeSet<String>,
     /// Networks.
     pub networks: Seen<Listed>,
     /// Blocks of addresses that are in use beside those of our networks: to be told, nothing is done about them here.
@@ -53,6 +57,8 @@ impl Actual {
     pub fn unknown(why: &str) -> Self {
         Self {
             containers: Seen::Unknown(why.to_owned()),
+            foreign: Vec::new(),
+            resumed: BTreeSet::new(),
             networks: Seen::Unknown(why.to_owned()),
             taken: Seen::Unknown(why.to_owned()),
             volumes: Seen::Unknown(why.to_owned()),
@@ -66,6 +72,8 @@ impl Actual {
     pub fn empty() -> Self {
         Self {
             containers: Seen::Known(Vec::new()),
+            foreign: Vec::new(),
+            resumed: BTreeSet::new(),
             networks: Seen::Known(Listed::default()),
             taken: Seen::Known(Vec::new()),
             volumes: Seen::Known(Listed::default()),
@@ -153,6 +161,8 @@ pub struct Container {
     pub networks: BTreeMap<String, Option<Ipv4Addr>>,
     /// Names of the volumes that it holds.
     pub volumes: BTreeSet<String>,
+    /// Its volumes and bind mounts.
+    pub mounts: Vec<StorageMount>,
     /// The files of ours that it sees.
     pub files: BTreeSet<FileId>,
     /// What only a closer look shows; absent until there was one.
@@ -164,7 +174,7 @@ pub struct Container {
 impl Container {
     /// Whether it has processes.
     pub const fn is_active(&self) -> bool {
-        matches!(self.state, ContainerState::Running | ContainerState::Restarting | ContainerState::Paused)
+        self.state.is_active()
     }
 
     /// Its health. Where the host itself has to ask and has not yet, it is not known.
@@ -199,6 +209,13 @@ pub enum ContainerState {
     Dead,
     /// A word that is not known here; left as it is.
     Unknown,
+}
+
+impl ContainerState {
+    /// Whether a container in this state has processes.
+    pub const fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Restarting | Self::Paused)
+    }
 }
 
 /// What only a closer look at a container shows.

@@ -5,6 +5,7 @@ mod make;
 
 pub(crate) use make::sources;
 mod removal;
+pub(crate) mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,6 +154,7 @@ fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, g
             true => make::turns(planner, spec, grouped),
             false => make::volumes_are_free(planner, spec, grouped),
         })
+        .and_then(|turns| Ok([turns, writers::check(planner, spec, grouped)?].concat()))
         .and_then(|turns| Ok((turns, attachments(planner, spec, container)?)));
     match begin {
         Err(why) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), why),

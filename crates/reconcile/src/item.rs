@@ -18,7 +18,7 @@ pub enum Item {
     Image(String),
     /// A replica and its container.
     Replica(ReplicaId),
-    /// A container that is one too many for its replica, by the engine's id.
+    /// A container that is one too many for its replica, or one that is adopted, by the engine's id.
     Container(String),
 }
 

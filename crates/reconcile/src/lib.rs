@@ -22,6 +22,7 @@ pub mod plan;
 pub mod probe;
 pub mod report;
 pub mod run;
+pub mod takeover;
 pub mod uploads;
 pub mod volumes;
 

@@ -15,7 +15,7 @@ use crate::actual::Actual;
 use crate::allowed::{Allowed, RefusedRemovals};
 use crate::item::{Item, Phase};
 use crate::memory::Memory;
-use crate::{containers, files, networks, volumes};
+use crate::{containers, files, networks, takeover, volumes};
 
 /// What is to be done, and what is not.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -102,8 +102,8 @@ pub enum Why {
 
 /// Decides what is to be done.
 ///
-/// Pure: the same arguments make the same plan. Objects without our label are never named by an action (STATE-8); a
-/// state that is satisfied makes an empty plan (STATE-11); nothing is taken away that `allowed` does not allow.
+/// Pure: the same arguments make the same plan. Objects without our label are never named by an action (STATE-8),
+/// except those of a [takeover]; a state that is satisfied makes an empty plan (STATE-11); nothing is taken away that `allowed` does not allow.
 pub fn plan(
     desired: &DesiredState,
     actual: &Actual,
@@ -116,6 +116,7 @@ pub fn plan(
     networks::make(&mut planner);
     volumes::make(&mut planner);
     files::write(&mut planner);
+    takeover::plan(&mut planner);
     containers::reconcile(&mut planner);
     networks::clean_up(&mut planner);
     volumes::delete(&mut planner);

@@ -11,7 +11,7 @@ use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use host_proto::{DesiredState, Moment};
 
 use crate::actual::{Actual, Container, ContainerState, Seen};
-use crate::containers::sources;
+use crate::containers::{sources, writers};
 use crate::images::pull_name;
 use crate::item::Item;
 use crate::memory::Memory;
@@ -140,7 +140,11 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         held_reason: held,
         resolved_image: details.resolved_image,
         anonymous_volumes: anonymous_volumes(container, spec),
-        warning: spec.and_then(|spec| crate::uploads::warning(sight.actual, spec)),
+        warning: spec.and_then(|spec| {
+            let second_writer =
+                sight.desired.filter(|_| runs).and_then(|it| writers::warning(it, sight.actual, spec));
+            second_writer.or_else(|| crate::uploads::warning(sight.actual, spec))
+        }),
     }
 }
 

@@ -142,6 +142,9 @@ fn add_project(
         state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
         state.replicas.push(built.spec);
     }
+    if project.adoption.as_ref().is_some_and(|it| it.host_id == world.host.id) {
+        state.takeovers.extend(crate::adoption::takeover(project));
+    }
     routes::add(project, world.host, state, removals);
     names::add(project, &running, &mut state.dns.records);
 }

@@ -178,7 +178,10 @@ impl<'a> JobWorld<'a> {
             let blocker = pending
                 .get(name)
                 .or_else(|| dependencies(world, name).into_iter().find_map(|it| pending.get(it)));
-            let needed = || pending.keys().any(|it| dependencies(world, it).contains(name));
+            let needed = || {
+                pending.keys().any(|it| dependencies(world, it).contains(name))
+                    || crate::storage::hands_over(world, service)
+            };
             if let Some(what) = blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
             {
                 step.held.insert(service.id.clone(), what.clone());

@@ -126,7 +126,10 @@ pub(crate) fn lying<'a>(
     let mut lying = BTreeMap::new();
     for volume in made_by(world, release) {
         match left(world, volume, hosts) {
-            Left::Nothing => {}
+            Left::Nothing => {
+                let existing = crate::storage::existing(world, release, volume, hosts)?;
+                lying.extend(existing.map(|view| (volume, &view.host.id)));
+            }
             Left::There(view, _) => drop(lying.insert(volume, &view.host.id)),
             Left::Unclear(unclear) => return Err(unclear),
         }

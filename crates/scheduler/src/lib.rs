@@ -6,6 +6,7 @@
 //! next in a project), [`address`] (who gets which address), [`blocks`] (what is in the way of a network), [`desired`] (what a host is told), [`hash`].
 
 pub mod address;
+pub mod adoption;
 pub mod anonymous;
 pub mod blocks;
 pub mod certificates;
@@ -25,6 +26,7 @@ pub mod restore;
 pub mod size;
 pub mod spread;
 pub mod step;
+pub mod storage;
 pub mod words;
 pub mod world;
 

@@ -197,6 +197,7 @@ pub fn place(
             world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.stays()).count();
         let away = !at_home.contains(&view.host.id);
         (
+            !(here.is_none() && crate::storage::has_host_paths(world, release, &view.host.id)),
             view.mesh_failed && (away || here.is_some()),
             here.as_ref().map(|it| it.rank(view)),
             missing_networks(world, &release.spec.shared.networks, view),
@@ -293,6 +294,9 @@ fn refusal(
     let placement = &release.spec.placement;
     if let Some(wanted) = placement.host.as_ref().filter(|wanted| **wanted != host.name) {
         return Some(Refusal::NotNamed { wanted: wanted.clone() });
+    }
+    if let Some(refusal) = crate::adoption::refusal(world, release, view, others.0) {
+        return Some(refusal);
     }
     match view.presence {
         Presence::Online if view.failed_over => return Some(Refusal::Awaited),

@@ -16,6 +16,7 @@ use model::hosting::{
 };
 use model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 
+use crate::adoption::{self, Progress};
 use crate::anonymous;
 use crate::blocks::{can_move, lost};
 use crate::global::{Slots, slots};
@@ -75,6 +76,11 @@ pub enum Change {
         /// Its names.
         spec: VolumeSpec,
     },
+    /// An adoption is over.
+    EndAdoption {
+        /// If not, the project forgets the volumes and directories that it was to take over.
+        succeeded: bool,
+    },
     /// A replica is gone.
     Forget(ReplicaId),
     /// A network cannot be where it should, and gets another place when something is to stand in it again.
@@ -124,7 +130,14 @@ impl Step {
     }
 
     fn phase(&mut self, replica: &Replica, phase: Phase) {
-        self.changes.push(Change::Phase { replica_id: replica.id.clone(), phase });
+        // A replica can be dismissed both by its own service and by the one that takes over its volume.
+        if !self
+            .changes
+            .iter()
+            .any(|it| matches!(it, Change::Phase { replica_id, .. } if *replica_id == replica.id))
+        {
+            self.changes.push(Change::Phase { replica_id: replica.id.clone(), phase });
+        }
     }
 
     fn wait(&mut self, service: &Service, what: impl Into<String>) {
@@ -149,6 +162,7 @@ pub fn step(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Step {
     }
     settle::deployment(world, hosts, &failed, now, &mut step);
     step.changes.splice(0..0, observations(world));
+    step.changes.extend(adoption::end(world, hosts));
     step
 }
 
@@ -224,7 +238,16 @@ impl Look<'_> {
         if anonymous::in_use(self.world, self.service) {
             return Order::StopFirst;
         }
-        self.wanted.release.map_or(Order::StopFirst, |release| release.spec.update.order)
+        self.wanted
+            .release
+            .map_or(Order::StopFirst, |release| crate::storage::wanted_order(self.world, release))
+    }
+
+    /// Replicas of other services on a host that must give up their data before this release starts there.
+    fn predecessors(&self, release: &Release, host: &HostId) -> Vec<&Replica> {
+        let mut all = crate::storage::predecessors(self.world, release);
+        all.retain(|it| it.host_id == *host);
+        all
     }
 
     /// Whether the host of a replica can be told anything.
@@ -270,6 +293,11 @@ impl Look<'_> {
 
     /// Adds a replica, or says why that cannot be.
     fn add(&self, step: &mut Step, failed: &mut Failures, number: u32, release: &Release, phase: Phase) {
+        match adoption::stopped(self.world, self.hosts, self.now) {
+            Progress::Done => {}
+            Progress::Waiting => return step.wait(self.service, "the Compose containers to stop"),
+            Progress::Failed(why) => return self.fail(step, failed, why),
+        }
         let coming = |change: &Change| match change {
             Change::Add { service_id, host_id, .. } if *service_id == self.service.id => {
                 Some(host_id.clone())
@@ -285,8 +313,8 @@ impl Look<'_> {
                 service_id: self.service.id.clone(),
                 release_id: release.id.clone(),
                 number,
+                phase: if self.predecessors(release, &host_id).is_empty() { phase } else { Phase::Preparing },
                 host_id,
-                phase,
             }),
             None if placed.soon => {
                 step.wait(

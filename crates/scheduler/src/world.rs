@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::Protocol;
 use host_proto::id::{NetworkId, ReplicaId, RouteId};
+use host_proto::inventory::Inventory;
 use host_proto::message::LeftVolume;
 use host_proto::report::ItemResult;
 use model::UnixMillis;
@@ -70,6 +71,8 @@ pub struct HostView {
     pub unknown: usize,
     /// Volumes that it has and nobody knows; `None` until it says which.
     pub left_volumes: Option<Vec<LeftVolume>>,
+    /// Its named volumes and foreign containers; `None` if its agent has never reported them.
+    pub inventory: Option<Inventory>,
     /// Items of its state that did not simply succeed.
     pub items: Vec<ItemResult>,
     /// Routes of the state that it has said of that it is applied, and the replicas that each led to; those which failed

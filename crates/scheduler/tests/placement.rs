@@ -54,6 +54,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         blocks: Blocks::new("10.208.0.0/12".parse().unwrap()),
         unknown: 0,
         left_volumes: None,
+        inventory: None,
         items: Vec::new(),
         routes: scheduler::Routes::new(),
         closed: scheduler::Closed::new(),
@@ -96,6 +97,7 @@ impl Fleet {
             networks: Vec::new(),
             volumes: Vec::new(),
             deployment: None,
+            adoption: None,
         };
         Self { world, hosts }
     }

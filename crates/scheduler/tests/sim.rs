@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod blocks;
+mod edits;
 mod failover;
 mod networks;
 mod world;
@@ -200,6 +201,17 @@ fn a_service_that_is_not_named_any_more_goes() {
     sim.deploy(&[("a", spec("a:1"))]);
     sim.finish();
     assert_eq!((sim.serving("a"), sim.count("b"), sim.state()), (1, 0, DeploymentState::Done));
+}
+
+#[test]
+fn a_port_passes_to_a_renamed_service_without_being_opened_twice() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("a", spec("web:1").port(8080, 80))]);
+    sim.finish();
+    sim.deploy(&[("b", spec("web:1").port(8080, 80))]);
+    sim.watch(|sim| assert_eq!(sim.desired().routes.len(), 1));
+    sim.finish();
+    assert_eq!((sim.state(), sim.leads(8080)), (DeploymentState::Done, true));
 }
 
 #[test]

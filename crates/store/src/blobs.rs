@@ -9,6 +9,10 @@ use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::writer::Durability;
 
+fn sealed(row: &crate::sql::Row<'_>) -> crate::sql::Result<SealedSecret> {
+    Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? })
+}
+
 impl Store {
     /// Stores a blob, unless it is there already. Durable.
     pub async fn put_content(
@@ -42,6 +46,15 @@ impl Store {
         .await
     }
 
+    /// A blob.
+    pub async fn content(&self, sha256: String) -> Result<Option<SealedSecret>, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT key_id, ciphertext FROM content_blob WHERE sha256 = $1";
+            Ok(reader.conn.query_row(sql, [&sha256], sealed).optional()?)
+        })
+        .await
+    }
+
     /// A blob, if a replica or a build on this host needs it.
     pub async fn content_for_host(
         &self,
@@ -54,9 +67,7 @@ impl Store {
                            WHERE b.sha256 = $1 AND r.host_id = $2
                            UNION ALL SELECT 1 FROM task_blob b JOIN task t ON t.id = b.task_id
                            WHERE b.sha256 = $1 AND t.host_id = $2)";
-            let row =
-                |row: &crate::sql::Row<'_>| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? });
-            Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), row).optional()?)
+            Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), sealed).optional()?)
         })
         .await
     }

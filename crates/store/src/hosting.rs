@@ -4,6 +4,7 @@
 //! Reading order: [`hosts`] and [`join`], [`links`] (tokens and sessions of hosts), [`loads`] (what decisions read),
 //! [`projects`], [`deploy`], [`steps`], [`files`], [`host_logs`], [`counts`].
 
+mod adoption;
 pub mod backups;
 pub mod counts;
 pub mod deploy;
@@ -19,6 +20,7 @@ pub mod loads;
 pub mod mesh;
 pub mod projects;
 pub mod registry;
+pub mod registry_grants;
 pub mod steps;
 pub mod tasks;
 pub mod upgrades;

@@ -31,6 +31,9 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0017_rollout_stages.sql"),
     include_str!("../migrations/0018_webhooks.sql"),
     include_str!("../migrations/0019_cluster.sql"),
+    include_str!("../migrations/0020_agent_baselines.sql"),
+    include_str!("../migrations/0021_access.sql"),
+    include_str!("../migrations/0022_adoption.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

@@ -115,6 +115,8 @@ pub struct Seen {
     pub tells_taken: bool,
     /// Volumes that it has and that no state of now lists.
     pub left_volumes: Vec<LeftVolume>,
+    /// Its named volumes and foreign containers.
+    pub inventory: host_proto::inventory::Inventory,
 }
 
 impl Seen {
@@ -312,6 +314,14 @@ impl SimHost {
                 false => removed.push(there.replica_id.clone()),
             }
         }
+        seen.inventory.takeovers = state.takeovers.iter().map(|it| (it.id.clone(), it.stop)).collect();
+        for container in &mut seen.inventory.containers {
+            for takeover in &state.takeovers {
+                if let Some(original) = takeover.containers.iter().find(|it| it.id == container.id) {
+                    container.running = original.running && !takeover.stop;
+                }
+            }
+        }
         let blocks = (seen.tells_taken && !refused.is_empty()).then(|| seen.taken.clone());
         let items: Vec<ItemResult> = seen.items.iter().cloned().chain(refused).collect();
         let applied = StateApplied {
@@ -326,6 +336,7 @@ impl SimHost {
             net_selftest: None,
             blocks,
             left_volumes: Some(seen.left(&state)),
+            inventory: Some(seen.inventory.clone()),
             duration_ms: 1,
         };
         seen.replicas = replicas;

@@ -7,12 +7,13 @@ use reqwest::Method;
 use serde::Deserialize;
 
 use super::{Answer, Client, ClientError, path_part, with_query};
+use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
     Rollback, Scale, SecretList, Service, ServiceList, SetRegistry, SetSecret,
 };
-use crate::uploads::{BlobList, DeployRequest};
+use crate::uploads::{BlobList, DeployPlan, DeployRequest};
 
 /// The server says that it lives every 15 seconds; a stream that is silent for longer than three of these is dead.
 const SILENCE: Duration = Duration::from_secs(50);
@@ -170,6 +171,25 @@ impl Client {
     /// [`Client::plan`] with uploads and host access.
     pub async fn plan_request(&self, project: &str, request: &DeployRequest) -> Result<Plan, ClientError> {
         self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
+    }
+
+    /// [`Client::plan_request`] with the destructive changes listed separately.
+    pub async fn deploy_plan(
+        &self,
+        project: &str,
+        request: &DeployRequest,
+    ) -> Result<DeployPlan, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
+    }
+
+    /// `GET /projects/{project}/adoption`.
+    pub async fn adoption(&self, project: &str) -> Result<Adoption, ClientError> {
+        self.get(&(project_path(project) + "/adoption")).await
+    }
+
+    /// `GET /hosts/{host}/compose-projects`.
+    pub async fn compose_projects(&self, host: &str) -> Result<ComposeProjectList, ClientError> {
+        self.get(&(host_path(host) + "/compose-projects")).await
     }
 
     /// [`Client::deploy`] with uploads and host access.

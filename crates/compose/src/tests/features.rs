@@ -349,6 +349,7 @@ fn placement_is_a_host_a_selector_or_a_spread() {
     let lines = "x-muster:\n  placement: {host: north-1, selector: 'disk = ssd', spread: zone}";
     let expected = Placement {
         keep_replacement: false,
+        share_volumes: false,
         host: Some("north-1".to_owned()),
         selector: Some("disk=ssd".to_owned()),
         spread: Some(Spread::Label("zone".to_owned())),

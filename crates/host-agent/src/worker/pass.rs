@@ -302,6 +302,7 @@ impl Worker {
             selftest: self.parts.net.selftest.clone(),
             blocks: running.actual.taken.known().cloned(),
             left_volumes,
+            inventory: reconcile::takeover::inventory(&state, &running.actual),
             duration_ms: u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX),
         };
         if let Some(applied) = self.reporter.applied(pass) {

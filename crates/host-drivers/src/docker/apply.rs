@@ -67,6 +67,8 @@ impl Engine {
                 Ok(())
             }
             Action::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
+            Action::Suspend { container } => self.suspend(container).await,
+            Action::Resume { container, restart, start } => self.resume(container, restart, *start).await,
             Action::Kill { container } => self.kill(container).await,
             Action::RemoveContainer { container, force } => self.remove(container, *force).await,
             Action::SyncUploads { .. } | Action::WriteFile { .. } | Action::RemoveFile { .. } => {
@@ -142,7 +144,7 @@ impl Engine {
         allowing(LIMIT, &format!("attach to {network}"), call, attached).await
     }
 
-    async fn stop(&self, container: &str, grace_ms: Option<u64>) -> Result<(), Trouble> {
+    pub(super) async fn stop(&self, container: &str, grace_ms: Option<u64>) -> Result<(), Trouble> {
         let seconds = grace_ms.map(|ms| i32::try_from(ms.div_ceil(1000)).unwrap_or(i32::MAX));
         let limit = grace_ms.map_or(STOP_UNKNOWN, |ms| Duration::from_millis(ms).saturating_add(STOP_SLACK));
         let options = StopContainerOptions { t: seconds, ..StopContainerOptions::default() };

@@ -110,6 +110,8 @@ impl Engine {
             images: Mutex::default(),
             started: Mutex::default(),
             held: Mutex::default(),
+            restart_policies: Default::default(),
+            resumed: Default::default(),
         })
     }
 

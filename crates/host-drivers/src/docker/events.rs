@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Something happened: look again.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hint {
-    /// Containers of ours that ended or changed, by the engine's id.
+    /// Containers that ended or changed, by the engine's id.
     pub suspects: BTreeSet<String>,
     /// A network or volume was made or removed.
     pub lists: bool,
@@ -42,7 +42,8 @@ impl Hint {
         match event.typ {
             Some(EventMessageTypeEnum::CONTAINER) => {
                 let host = actor.and_then(|actor| actor.attributes.as_ref()?.get(labels::HOST));
-                if host.map(String::as_str) == Some(engine.host().as_str()) {
+                let is_health = event.action.as_deref().is_some_and(|it| it.starts_with("health_status"));
+                if host.map(String::as_str) == Some(engine.host().as_str()) || !is_health {
                     self.suspects.extend(actor.and_then(|actor| actor.id.clone()));
                 }
             }
@@ -156,6 +157,7 @@ fn filters() -> HashMap<String, Vec<String>> {
                 "pause",
                 "unpause",
                 "rename",
+                "update",
                 "health_status",
             ]),
         ),

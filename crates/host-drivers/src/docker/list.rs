@@ -6,6 +6,7 @@ use bollard::models::{
     ContainerSummary, ContainerSummaryHealthStatusEnum, ContainerSummaryStateEnum, MountPoint,
 };
 use host_proto::id::{FileId, HostId};
+use host_proto::inventory::{Storage, StorageMount};
 use host_proto::report::HealthState;
 use reconcile::{Container, ContainerState, Listed, OfOther};
 
@@ -46,6 +47,7 @@ pub(crate) fn container(places: &FilePlaces, summary: ContainerSummary) -> Optio
             .map(|(name, end)| (name, end.ip_address.and_then(|ip| ip.parse().ok())))
             .collect(),
         volumes: volumes(&mounts),
+        mounts: storage(&mounts),
         anonymous_volumes: mounts
             .iter()
             .filter_map(|it| {
@@ -70,7 +72,22 @@ fn volumes(mounts: &[MountPoint]) -> BTreeSet<String> {
     volumes.filter_map(|mount| mount.name.clone()).collect()
 }
 
-fn state(said: Option<ContainerSummaryStateEnum>) -> ContainerState {
+/// The volumes and bind mounts of a container, by mount point. The engine lists them in no fixed order.
+pub(super) fn storage(mounts: &[MountPoint]) -> Vec<StorageMount> {
+    let read = |mount: &MountPoint| {
+        let storage = match mount.typ.as_deref()? {
+            "volume" => Storage::volume(mount.name.as_deref()?, None),
+            "bind" => Storage::host_path(mount.source.as_deref()?),
+            _ => return None,
+        };
+        Some(StorageMount { storage, target: mount.destination.clone()?, read_only: mount.rw == Some(false) })
+    };
+    let mut mounts: Vec<StorageMount> = mounts.iter().filter_map(read).collect();
+    mounts.sort_by(|one, other| one.target.cmp(&other.target));
+    mounts
+}
+
+pub(super) fn state(said: Option<ContainerSummaryStateEnum>) -> ContainerState {
     match said {
         Some(ContainerSummaryStateEnum::CREATED) => ContainerState::Created,
         // One that is being stopped still runs.

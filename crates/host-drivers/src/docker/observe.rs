@@ -10,13 +10,14 @@ use futures_util::StreamExt as _;
 use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, Image, ReplicaSpec};
 use host_proto::id::ReplicaId;
+use host_proto::inventory::ForeignContainer;
 use host_proto::message::TakenBlock;
 use host_proto::report::HealthState;
 use reconcile::images::pull_name;
 use reconcile::{Actual, Container, ContainerState, Details, Listed, Seen, Trouble};
 
 use super::trouble::within;
-use super::{Engine, labels, list};
+use super::{Engine, foreign, labels, list};
 
 /// For a list; an engine under load answers late, and late is better than not.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -45,9 +46,11 @@ pub struct Observer {
     volumes: Option<Listed>,
     looks: HashMap<String, (Key, Details)>,
     /// The containers that the last look found.
-    last: Option<Vec<Container>>,
+    last: Option<Containers>,
 }
 
+/// Our containers, and foreign ones.
+type Containers = (Vec<Container>, Vec<ForeignContainer>);
 /// Networks, and the blocks of addresses that are in use beside ours.
 type Networks = (Listed, Vec<TakenBlock>);
 /// When this is as it was, a closer look shows nothing new.
@@ -77,7 +80,7 @@ impl Observer {
         }
         let engine = Arc::clone(&self.engine);
         let last = self.last.take();
-        let missed = desired.zip(last.as_deref()).map(|(desired, last)| missed(desired, &made(last)));
+        let missed = desired.zip(last.as_ref()).map(|(desired, (last, _))| missed(desired, &made(last)));
         let known = last.filter(|_| look.recent && !look.lists && look.suspects.is_empty());
         let guessed: BTreeSet<String> = missed.iter().flat_map(BTreeMap::keys).cloned().collect();
         let (containers, networks, volumes, mut found) = tokio::join!(
@@ -87,7 +90,7 @@ impl Observer {
             find(&engine, missed.unwrap_or_default()),
         );
         // When the one list that is always asked for fails, nothing else is worth believing.
-        let mut containers = match containers {
+        let (mut containers, mut foreign) = match containers {
             Ok(containers) => containers,
             Err(trouble) => return Actual::unknown(&trouble.text),
         };
@@ -95,9 +98,12 @@ impl Observer {
         self.volumes = volumes.as_ref().ok().cloned();
         let made = made(&containers);
         let missed = desired.map(|desired| missed_but(desired, &made, &guessed)).unwrap_or_default();
-        let ((), rest) =
-            tokio::join!(self.look_closely(&mut containers, &look.suspects), find(&engine, missed));
-        self.last = Some(containers.clone());
+        let ((), (), rest) = tokio::join!(
+            self.look_closely(&mut containers, &look.suspects),
+            engine.read_restart_policies(&mut foreign, &look.suspects),
+            find(&engine, missed),
+        );
+        self.last = Some((containers.clone(), foreign.clone()));
         engine.mark_held(&mut containers);
         found.extend(rest);
         let images = found.keys().cloned().collect();
@@ -111,6 +117,8 @@ impl Observer {
             taken,
             volumes: seen(volumes),
             containers: Seen::Known(containers),
+            foreign,
+            resumed: engine.resumed().clone(),
             synced: BTreeMap::new(),
             images,
             files: Seen::Unknown("not inspected".to_owned()),
@@ -168,19 +176,24 @@ impl Observer {
 }
 
 /// The containers that are known, or a list of them.
-async fn containers(engine: &Engine, known: Option<Vec<Container>>) -> Result<Vec<Container>, Trouble> {
+async fn containers(engine: &Engine, known: Option<Containers>) -> Result<Containers, Trouble> {
     if let Some(known) = known {
         return Ok(known);
     }
-    let ours = format!("{}={}", labels::HOST, engine.host());
-    let filters = HashMap::from([("label".to_owned(), vec![ours])]);
-    let options = ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
+    let options = ListContainersOptions { all: true, ..Default::default() };
     let found = within(LIMIT, "list containers", engine.docker.list_containers(Some(options))).await?;
-    let places = &engine.options.files;
-    let mut containers: Vec<Container> =
-        found.into_iter().filter_map(|summary| list::container(places, summary)).collect();
-    containers.sort_by(|one, other| one.id.cmp(&other.id));
-    Ok(containers)
+    let (mut ours, mut others) = (Vec::new(), Vec::new());
+    for summary in found {
+        let labelled =
+            summary.labels.as_ref().is_some_and(|it| list::is_ours(engine.host(), labels::REPLICA, it));
+        match labelled.then(|| list::container(&engine.options.files, summary.clone())).flatten() {
+            Some(container) => ours.push(container),
+            None => others.extend(foreign::container(summary)),
+        }
+    }
+    ours.sort_by(|one, other| one.id.cmp(&other.id));
+    others.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok((ours, others))
 }
 
 /// The networks that are known, or a list of them.

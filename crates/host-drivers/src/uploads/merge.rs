@@ -19,9 +19,6 @@ const STATE: &str = ".muster";
 const MANIFEST: &str = "manifest.json";
 /// A file that is being written.
 const STAGED: &str = "staged";
-/// Files that mark a database directory. Its files are only valid together, so it is seeded once and never merged.
-const DATABASE_MARKERS: [&str; 6] =
-    ["PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger", "CURRENT", "appendonlydir"];
 /// Suffixes of SQLite's side files, which are only valid with their own database file.
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
@@ -187,7 +184,7 @@ impl Merge {
 
     fn is_database(&self, path: &Path) -> bool {
         let has_marker =
-            |dir: Dir| DATABASE_MARKERS.iter().any(|it| dir.entry(it).symlink_metadata().is_ok());
+            |dir: Dir| Upload::DATABASE_MARKERS.iter().any(|it| dir.entry(it).symlink_metadata().is_ok());
         self.root.descend(path, false).is_ok_and(has_marker)
     }
 

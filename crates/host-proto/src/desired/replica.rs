@@ -1,6 +1,6 @@
 //! A container that should exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -106,6 +106,13 @@ pub struct ReplicaSpec {
     /// Anonymous volumes of its predecessors, by mount point. Reused where it would get a new one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inherited_volumes: BTreeMap<String, String>,
+    /// Mount points whose data no other container may be writing when this one starts, each with the services that are
+    /// excepted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sole_writer: BTreeMap<String, BTreeSet<ServiceId>>,
+    /// After a boot, it starts only once a fresh state lists it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_server: bool,
 }
 
 fn yes() -> bool {

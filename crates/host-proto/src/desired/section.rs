@@ -113,6 +113,12 @@ impl DesiredState {
             Section::Peers => serde_json::to_vec(&self.peers)?,
             Section::Volumes => serde_json::to_vec(&self.volumes)?,
             Section::Files => serde_json::to_vec(&self.files)?,
+            Section::Replicas if !self.takeovers.is_empty() => serde_json::to_vec(&(
+                &self.replicas,
+                &self.fenced_replica_ids,
+                &self.registry,
+                &self.takeovers,
+            ))?,
             Section::Replicas => {
                 serde_json::to_vec(&(&self.replicas, &self.fenced_replica_ids, &self.registry))?
             }

@@ -168,6 +168,9 @@ pub struct Upload {
 impl Upload {
     /// The directory for uploads that never change, each under its own hash. The agent removes those that are not listed.
     pub const SNAPSHOTS: &str = "snapshots";
+    /// Files that mark a database directory. Its files are only valid together, so it is seeded once and never merged.
+    pub const DATABASE_MARKERS: [&str; 6] =
+        ["PG_VERSION", "ibdata1", "aria_log_control", "WiredTiger", "CURRENT", "appendonlydir"];
 }
 
 #[cfg(test)]

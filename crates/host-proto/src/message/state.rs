@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::desired::Section;
 use crate::id::{HostId, ReplicaId, VolumeId};
+use crate::inventory::Inventory;
 use crate::message::TakenBlock;
 use crate::report::{ItemResult, Outcome, RefusedReason, ReplicaReport};
 
@@ -43,6 +44,10 @@ pub struct StateApplied {
     /// [`LEFT_VOLUMES`](crate::limits::LEFT_VOLUMES). Agents before it say nothing of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_volumes: Option<Vec<LeftVolume>>,
+    /// Named volumes and foreign containers, when the engine answers. An agent that sends it also enforces `sole_writer`
+    /// and carries out `takeovers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<Inventory>,
     /// How long it took, in milliseconds.
     #[serde(default)]
     pub duration_ms: u64,

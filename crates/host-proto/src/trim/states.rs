@@ -24,9 +24,11 @@ impl Trim for StateApplied {
             net_selftest: _,
             blocks,
             left_volumes,
+            inventory,
             duration_ms: _,
         } = self;
         line(epoch, WORD);
+        inventory.trim();
         sections.values_mut().for_each(Trim::trim);
         // An item that is not in the list succeeded, so sections whose items are cut off did not.
         let lost: BTreeSet<Section> = items.iter().skip(MAX_ITEMS).map(|item| item.section).collect();

@@ -109,6 +109,8 @@ async fn fence_host(
         let entries = vec![entry(&caller, "host.fence", &host).with(None, Some(detail))];
         let writes = replicas.iter().map(|it| ProjectWrite::Forget(it.id.clone()));
         let writes = writes.chain(volumes.iter().map(|it| ProjectWrite::Abandon(it.id.clone()))).collect();
+        let given_up = volumes.iter().map(|it| scheduler::desired::engine_volume_name(&world, it)).collect();
+        context.store.forget_volumes(host.id.clone(), given_up).await?;
         let expected = Expected::OneOf(vec![world.project.version]);
         context.store.write_steps(world.project.id.clone(), expected, writes, entries, clock::now()).await?;
         context.services.look_at(world.project.id);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use host_proto::desired::{DesiredState, Section, Volume, VolumeState};
 use host_proto::generation::Mark;
 use host_proto::id::{ReplicaId, VolumeId};
+use host_proto::inventory::Inventory;
 use host_proto::limits::MAX_REPLICAS;
 use host_proto::message::{DockerFacts, Hello, LeftVolume, Metrics, StateApplied};
 use host_proto::report::{ItemResult, ItemState, Outcome, ReplicaReport, ReplicaState};
@@ -40,6 +41,8 @@ pub(crate) struct Known {
     pub(crate) taken: Arc<[Taken]>,
     /// Volumes of ours that it has beside those of its state; `None` until it says which.
     pub(crate) left_volumes: Option<Arc<[LeftVolume]>>,
+    /// The inventory that was stored last on this connection.
+    pub(crate) inventory: Option<Arc<Inventory>>,
     /// Those that its engine refused since it connected.
     pub(crate) refused: Vec<Subnet>,
     /// Replicas that it has a container of and that are not its own.

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 
 use host_proto::id::{NetworkId, ReplicaId, VolumeId};
 use model::UnixMillis;
-use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
+use model::hosting::{Address, Adoption, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
 use model::service::{JoinedNetwork, NetworkSpec};
 use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{known_place, lost};
@@ -85,6 +85,7 @@ impl Services {
                 Change::RecordVolume { host_id, spec } => {
                     ProjectWrite::Volume(volume_place(world, host_id, spec, now)?)
                 }
+                Change::EndAdoption { succeeded } => end_adoption(world, succeeded, &mut given.writes),
                 Change::Forget(id) => ProjectWrite::Forget(id),
                 Change::Leave { network_id, .. } => {
                     let Some(place) = world.networks.iter().find(|it| it.id == network_id) else { continue };
@@ -239,7 +240,20 @@ impl Services {
     }
 }
 
-fn volume_place(
+/// After a failure the volumes belong to Docker Compose again, so removing the project must not touch them.
+fn end_adoption(world: &ProjectWorld, succeeded: bool, writes: &mut Vec<ProjectWrite>) -> ProjectWrite {
+    let host = world.adoption.as_ref().map(|it| &it.host_id);
+    let returned = world
+        .volumes
+        .iter()
+        .filter(|it| !succeeded && Some(&it.host_id) == host && it.spec.engine_name.is_some());
+    writes.extend(returned.map(|it| ProjectWrite::Abandon(it.id.clone())));
+    ProjectWrite::Adoption(
+        world.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
+    )
+}
+
+pub(super) fn volume_place(
     world: &ProjectWorld,
     host_id: host_proto::id::HostId,
     spec: model::service::VolumeSpec,

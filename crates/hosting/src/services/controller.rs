@@ -167,7 +167,7 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
             }
             // Which ports are open follows from the wanted releases.
             Change::Item { .. } => {}
-            Change::PinImage { .. } | Change::Deployment { .. } => {
+            Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
                 hosts.extend(world.hosts().into_iter().cloned())
             }
         }

@@ -2,6 +2,8 @@
 //! person reads and for the deployment itself; only the second one writes anything.
 
 mod binds;
+mod credentials;
+mod deletions;
 mod domains;
 mod host_access;
 mod outline;
@@ -10,6 +12,7 @@ mod ports;
 mod proxies;
 mod rollback;
 mod size;
+mod storage;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +22,8 @@ use base64::engine::general_purpose::STANDARD;
 use compose::{ConfigSource, Problem, SecretSource, SourceFile};
 use host_proto::id::{FileId, ProjectId, ReleaseId, ServiceId};
 use model::UnixMillis;
-use model::hosting::{
-    Deployment, DeploymentItem, FileKind, FileVersion, ItemOutcome, Project, ProjectWorld, Release, Service,
-};
-use model::service::{MountSource, ServiceSpec};
+use model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectWorld, Release, Service};
+use model::service::{MountSource, ServiceSpec, bind};
 use scheduler::hash::container_hash;
 use server_base::clock;
 use store::{AuditEntry, Expected, NewDeployment, StoreError};
@@ -66,6 +67,10 @@ pub(crate) struct Wish {
     pub(crate) force: bool,
     /// Why it needs host access that the request does not allow.
     pub(crate) refusal: Option<String>,
+    /// The Compose project to take over.
+    pub(crate) adopt: Option<api::adoption::Adopt>,
+    /// The files of each upload, by subpath.
+    pub(crate) upload_files: BTreeMap<String, Vec<String>>,
 }
 
 /// A file that came along.
@@ -130,6 +135,12 @@ impl Wish {
             source,
             message: body.message.clone(),
             force: body.force,
+            adopt: body.adopt.clone(),
+            upload_files: body
+                .upload_files
+                .iter()
+                .map(|(path, files)| (bind::subpath(path), files.clone()))
+                .collect(),
             refusal,
         })
     }
@@ -172,7 +183,7 @@ impl Services {
             files.insert((given.kind, given.name.clone()), id);
         }
         add_stored(wish, &known, &mut files)?;
-        self.outline(rows, project, wish, &files).await
+        Ok(self.warn_about_credentials(self.outline(rows, project, wish, &files).await?).await?)
     }
 
     /// Begins a deployment; `None` when there is nothing to do.
@@ -246,7 +257,7 @@ impl Services {
         entry: &AuditEntry,
     ) -> Result<Deployment, DeployError> {
         let now = clock::now();
-        let (mut services, mut releases, mut items) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut services, mut releases) = (Vec::new(), Vec::new());
         for planned in outline.planned.iter().filter(|it| it.change != Change::Unchanged) {
             if planned.is_new_service {
                 services.push(planned.service.clone());
@@ -262,13 +273,6 @@ impl Services {
                     releases.push(release);
                 }
             }
-            items.push(DeploymentItem {
-                service_id: planned.service.id.clone(),
-                service_name: planned.service.name.clone(),
-                from: planned.service.current.clone(),
-                to: planned.release.as_ref().map(|release| release.id.clone()),
-                outcome: ItemOutcome::Waiting,
-            });
         }
         let new = NewDeployment {
             project: outline.project.clone(),
@@ -276,7 +280,8 @@ impl Services {
             expected: Expected::OneOf(vec![outline.project.version]),
             services,
             releases,
-            items,
+            items: outline.items(),
+            writes: outline.writes.clone(),
             created_by: author.to_owned(),
             message: message.to_owned(),
             created_at: now,
@@ -287,6 +292,11 @@ impl Services {
         }
         self.hub.projects_changed([outline.project.name.clone()]);
         self.look_at(outline.project.id.clone());
+        for write in &outline.writes {
+            if let store::ProjectWrite::Adoption(Some(adoption)) = write {
+                self.live.state_changed(&adoption.host_id);
+            }
+        }
         Ok(deployment)
     }
 }
@@ -359,6 +369,7 @@ fn new_project(name: &str, now: UnixMillis) -> Result<ProjectWorld, StoreError> 
         networks: Vec::new(),
         volumes: Vec::new(),
         deployment: None,
+        adoption: None,
     })
 }
 

@@ -85,6 +85,12 @@ impl Services {
     /// A host applied a state, or could not.
     pub(crate) async fn heard_applied(&self, id: &HostId, applied: &StateApplied) -> Result<(), StoreError> {
         let now = clock::now();
+        let stored = self.live.with(id, |entry| entry.known.inventory.clone());
+        let inventory = applied.inventory.as_ref().filter(|it| stored.as_deref() != Some(*it));
+        if let Some(inventory) = inventory {
+            self.store.put_inventory(id.clone(), inventory).await?;
+            self.live.with(id, |entry| entry.known.inventory = Some(inventory.clone().into()));
+        }
         let (changed, deleted) = self.live.with(id, |entry| {
             let known = &mut entry.known;
             (known.answers(applied, now), known.deleted(applied))
@@ -96,7 +102,7 @@ impl Services {
         self.heard_deleted(id, deleted).await?;
         self.forget_lost(id).await?;
         self.heard_replicas(id, &applied.replicas).await?;
-        if changed {
+        if changed || inventory.is_some() {
             // A port that is open, or cannot be opened, decides about deployments.
             self.look_at_all_of(id).await?;
             // And what volumes it has, about those which wait for a place.

@@ -1,7 +1,9 @@
 //! Routes for projects, deployments, services, their files and their logs.
 
+mod adoption;
 mod project_files;
 mod projects;
+mod registry_grants;
 pub(crate) mod service_json;
 mod service_logs;
 pub(crate) mod services;
@@ -21,6 +23,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(projects::show, projects::remove))
         .routes(routes!(projects::plan))
         .routes(routes!(projects::deploy))
+        .routes(routes!(adoption::show))
+        .routes(routes!(adoption::compose_projects))
         .routes(routes!(projects::deployments))
         .routes(routes!(projects::show_deployment))
         .routes(routes!(projects::abort))
@@ -34,6 +38,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(project_files::set, project_files::remove))
         .routes(routes!(project_files::registries, project_files::set_registry))
         .routes(routes!(project_files::remove_registry))
+        .routes(routes!(registry_grants::list))
+        .routes(routes!(registry_grants::change))
 }
 
 impl From<DeployError> for ApiError {

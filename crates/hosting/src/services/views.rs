@@ -67,6 +67,7 @@ impl Services {
                 drained: live.drained,
                 unknown: live.unknown,
                 left_volumes: left.get(&load.host.id).cloned(),
+                inventory: load.inventory,
                 blocks: Blocks {
                     range: self.networks,
                     fleet: self.topology.get().subnets(),

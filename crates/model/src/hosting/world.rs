@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId};
 
 use super::{
-    Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service, VolumePlace,
+    Adoption, Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service,
+    VolumePlace,
 };
 
 /// A project with all that belongs to it: what decisions look at, and what the database reads in one go.
@@ -27,6 +28,8 @@ pub struct ProjectWorld {
     pub volumes: Vec<VolumePlace>,
     /// The deployment that is not over.
     pub deployment: Option<Deployment>,
+    /// Set if it was taken over from Docker Compose.
+    pub adoption: Option<Adoption>,
 }
 
 /// What a service should run now.
@@ -96,10 +99,11 @@ impl ProjectWorld {
         self.releases.get(&replica.release_id)
     }
 
-    /// The hosts that have replicas or volumes of this project.
+    /// The hosts that have replicas, volumes or adopted directories of this project.
     pub fn hosts(&self) -> BTreeSet<&HostId> {
         let replicas = self.replicas.iter().map(|replica| &replica.host_id);
-        replicas.chain(self.volumes.iter().map(|volume| &volume.host_id)).collect()
+        let adopted = self.adoption.iter().map(|it| &it.host_id);
+        replicas.chain(self.volumes.iter().map(|volume| &volume.host_id)).chain(adopted).collect()
     }
 
     /// The replica with this identifier.

@@ -47,6 +47,9 @@ pub struct Placement {
     /// After a failover the replacement stays, even if the original returns healthy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_replacement: bool,
+    /// Its replicas may start beside any other container that writes to the same volumes and host paths.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub share_volumes: bool,
 }
 
 /// Over what replicas are spread evenly, as far as hosts can take them. Written as Compose files have it.

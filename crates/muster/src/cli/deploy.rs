@@ -79,6 +79,22 @@ pub(crate) struct DeployArgs {
     pub(crate) connection: Connection,
 }
 
+/// `muster adopt`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AdoptArgs {
+    /// Host that runs the project
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Project name under Docker Compose, as listed by muster hosts show; also its name in Muster unless --project is set
+    #[arg(value_name = "PROJECT")]
+    pub(crate) compose_project: String,
+    /// Project directory on the host [default: the one that its containers record]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) directory: Option<String>,
+    #[command(flatten)]
+    pub(crate) deploy: DeployArgs,
+}
+
 /// `muster diff`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DiffArgs {

@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         &[
             "deploy",
             "diff",
+            "adopt",
             "ps",
             "logs",
             "exec",

@@ -30,7 +30,7 @@ use std::time::Duration;
 use api::Client;
 
 pub(crate) use builds::builds;
-pub(crate) use deploy::{deploy, diff};
+pub(crate) use deploy::{adopt, deploy, diff};
 pub(crate) use deployments::deployments;
 pub(crate) use domains::domains;
 pub(crate) use hosts::hosts;
@@ -49,6 +49,11 @@ pub(crate) use volumes::volumes;
 use crate::cli::Attending;
 use crate::failure::Failure;
 use crate::output::{self, counted};
+
+/// `None` for a 404.
+fn optional<T>(answer: Result<T, api::ClientError>) -> Result<Option<T>, api::ClientError> {
+    answer.map(Some).or_else(|error| if error.status() == Some(404) { Ok(None) } else { Err(error) })
+}
 
 /// How long to wait for a deployment; `None`: not at all.
 fn limit(attending: &Attending) -> Result<Option<Duration>, Failure> {

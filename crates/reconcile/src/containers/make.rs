@@ -4,7 +4,7 @@ use host_proto::desired::{DesiredRun, Kind, Mount, MountSource, Pull, ReplicaSpe
 use host_proto::id::NetworkId;
 
 use super::removal::ladder;
-use super::{Grouped, leaving, title};
+use super::{Grouped, leaving, title, writers};
 use crate::action::Action;
 use crate::actual::{Container, ContainerState};
 use crate::adoption::excludes;
@@ -65,6 +65,10 @@ fn before(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> R
     let mut waits = sources(spec);
     waits.push(Item::Image(pull_name(&spec.image)));
     waits.extend(turns(planner, spec, grouped)?);
+    // A job is started as soon as its container exists.
+    if spec.desired != DesiredRun::Stopped {
+        waits.extend(writers::check(planner, spec, grouped)?);
+    }
     Ok(waits)
 }
 
@@ -78,6 +82,10 @@ pub(super) fn may_start(
 ) -> Result<(), Why> {
     if planner.desired.fenced_replica_ids.contains(&spec.replica_id) {
         return Err(Why::Fenced);
+    }
+    let is_confirmed = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
+    if spec.wait_for_server && !is_confirmed {
+        return Err(Why::Waits(vec!["the server to confirm that it still belongs here".to_owned()]));
     }
     if !first || spec.depends_on.is_empty() {
         return Ok(());

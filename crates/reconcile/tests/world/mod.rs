@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, File, Network, ReplicaSpec, Volume};
+use host_proto::desired::{DesiredRun, File, MountSource, Network, ReplicaSpec, Volume};
 use host_proto::id::ReplicaId;
+use host_proto::inventory::{Storage, StorageMount};
 use host_proto::report::HealthState;
 use host_proto::{DesiredState, Moment, Secret};
 use reconcile::{
@@ -186,6 +187,11 @@ impl World {
                 one.state = ContainerState::Exited;
                 Ok(())
             }
+            Action::Suspend { container } => self.set_foreign(container, "no", Some(false)),
+            Action::Resume { container, restart, start } => {
+                self.actual.resumed.extend(start.then(|| container.clone()));
+                self.set_foreign(container, restart, start.then_some(true))
+            }
             Action::RemoveContainer { container, force } => {
                 let one = self.at(container)?;
                 if one.is_active() && !force {
@@ -196,6 +202,13 @@ impl World {
                 Ok(())
             }
         }
+    }
+
+    fn set_foreign(&mut self, id: &str, restart: &str, running: Option<bool>) -> Result<(), String> {
+        let one = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
+        restart.clone_into(&mut one.compose.as_mut().unwrap().restart);
+        one.running = running.unwrap_or(one.running);
+        Ok(())
     }
 
     fn at(&mut self, container: &str) -> Result<&mut Container, String> {
@@ -223,6 +236,20 @@ impl World {
                 return Err(format!("network {name} not found"));
             }
             container.networks.insert(name, Some(at.ip));
+        }
+        for mount in &spec.mounts {
+            let storage = match &mount.source {
+                MountSource::Volume { volume_id } => {
+                    Storage::volume(&self.desired.volume(volume_id).unwrap().name, None)
+                }
+                MountSource::HostPath { path } => Storage::host_path(path),
+                MountSource::File { .. } | MountSource::Tmpfs { .. } => continue,
+            };
+            container.mounts.push(StorageMount {
+                storage,
+                target: mount.target.clone(),
+                read_only: mount.read_only,
+            });
         }
         self.containers().push(container);
         Ok(())
@@ -260,6 +287,7 @@ pub(crate) fn container(spec: &ReplicaSpec, id: &str) -> Container {
         image: "sha256:1".to_owned(),
         networks: BTreeMap::new(),
         volumes: BTreeSet::new(),
+        mounts: Vec::new(),
         files: BTreeSet::new(),
         details: None,
         anonymous_volumes: Default::default(),

@@ -97,7 +97,12 @@ pub(super) fn replica(
         host_access: release.spec.host_access,
         joins: BTreeMap::new(),
         inherited_volumes: crate::anonymous::inherited(project, service, replica),
+        sole_writer: crate::storage::sole_writer(project, release),
+        wait_for_server: container.wait_for_server,
     };
+    let unmounted =
+        spec.inherited_volumes.keys().filter(|it| container.mounts.iter().all(|mount| mount.target != **it));
+    spec.sole_writer.extend(unmounted.map(|it| (it.clone(), Default::default())));
     for name in container.engine.joined_services() {
         join(project, host, name, &mut spec);
     }
@@ -114,7 +119,7 @@ pub(super) fn job(project: &ProjectWorld, job: &JobContainer, host: &Host) -> Op
     spec.name = format!("{}-{}-job-{}", spec.project, spec.service, super::tail(job.task_id.as_str()));
     spec.command = job.command.clone().or(spec.command.take());
     (spec.desired, spec.kind) = (wire::DesiredRun::Job, wire::Kind::Service);
-    spec.restart = restart(Restart::Never);
+    (spec.restart, spec.wait_for_server) = (restart(Restart::Never), false);
     spec.health = wire::Health { check: wire::HealthCheck::Disabled, ..wire::Health::default() };
     spec.labels.clear();
     spec.inherited_volumes.clear();

@@ -24,7 +24,28 @@ pub fn routes_of(state: &DesiredState) -> Routes {
     state.routes.iter().map(|route| (route.id.clone(), led(route))).collect()
 }
 
+/// A port that a service has, or is to have.
+struct Claim<'a> {
+    service: &'a Service,
+    port: &'a Port,
+    wanted: bool,
+    route: Route,
+}
+
+impl Claim<'_> {
+    /// A port that passes to another service, as in a rename, stays with the old one until the new one serves it.
+    fn yields_to(&self, other: &Self) -> bool {
+        let taker = if self.wanted { self } else { other };
+        let serves = !taker.route.upstreams.is_empty();
+        self.service.id != other.service.id
+            && self.wanted != other.wanted
+            && self.port.collides(other.port)
+            && serves == other.wanted
+    }
+}
+
 pub(super) fn add(project: &ProjectWorld, host: &Host, state: &mut DesiredState, removals: &mut Removals) {
+    let mut all: Vec<Claim<'_>> = Vec::new();
     for service in &project.services {
         let here: Vec<&Replica> = project
             .replicas_of(&service.id)
@@ -41,7 +62,8 @@ pub(super) fn add(project: &ProjectWorld, host: &Host, state: &mut DesiredState,
         }
         for (id, (release, port)) in ports {
             let upstreams = upstreams(project, &here, release, port);
-            state.routes.push(Route {
+            let wanted = project.wanted(service).release.is_some_and(|it| it.id == release.id);
+            let route = Route {
                 id,
                 kind: match port.protocol {
                     Protocol::Tcp => RouteKind::Tcp,
@@ -51,9 +73,12 @@ pub(super) fn add(project: &ProjectWorld, host: &Host, state: &mut DesiredState,
                 listen_port: Some(port.host),
                 hosts: Vec::new(),
                 upstreams,
-            });
+            };
+            all.push(Claim { service, port, wanted, route });
         }
     }
+    let open = all.iter().filter(|claim| !all.iter().any(|other| claim.yields_to(other)));
+    state.routes.extend(open.map(|it| it.route.clone()));
     // Ports are cheap to open again, so their removal needs no budget of its own.
     removals.routes = u32::MAX;
 }

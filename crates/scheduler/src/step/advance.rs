@@ -137,7 +137,14 @@ impl Look<'_> {
                 let older = self.older(replica);
                 let serving: Vec<&Replica> =
                     older.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
-                if older.is_empty() {
+                let predecessors = self.predecessors(release, &replica.host_id);
+                if let Some(service) = predecessors.first().and_then(|it| self.world.service_of(it)) {
+                    step.wait(
+                        self.service,
+                        format!("{} to stop, because it writes to the same data", service.name),
+                    );
+                    predecessors.into_iter().for_each(|it| self.dismiss(step, it));
+                } else if older.is_empty() {
                     step.phase(replica, Phase::Starting);
                 } else if serving.is_empty() {
                     self.wait_for_end(step, failed, replica.number, &older);

@@ -102,7 +102,8 @@ fn rolling_back(
     if let Some(until) = deployment.items.iter().filter_map(|item| stopping(world, hosts, item, now)).max() {
         return step.look_at(until);
     }
-    let mut reason = deployment.reason.clone().unwrap_or_default();
+    let Some(originals) = crate::adoption::restored(world, hosts) else { return };
+    let mut reason = deployment.reason.clone().unwrap_or_default() + &originals;
     for (name, why) in hindered {
         reason.push_str(&format!("; {name} was not fully rolled back: {why}"));
     }

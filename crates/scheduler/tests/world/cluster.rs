@@ -2,7 +2,7 @@
 //! Safety is asserted after every pass of every host.
 
 #[path = "../../../reconcile/tests/world/mod.rs"]
-mod agent;
+pub(super) mod agent;
 
 use std::collections::{BTreeMap, BTreeSet};
 

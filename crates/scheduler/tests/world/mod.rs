@@ -1,6 +1,7 @@
 //! A made-up host with a virtual clock, and the control plane's part in it: decisions are written down as the store would.
 
 pub(crate) mod cluster;
+pub(crate) mod editor;
 mod engine;
 mod wish;
 
@@ -105,6 +106,7 @@ impl Sim {
             }],
             volumes: Vec::new(),
             deployment: None,
+            adoption: None,
         };
         let host = HostView {
             host,
@@ -117,6 +119,7 @@ impl Sim {
             foreign_ports: std::collections::BTreeSet::new(),
             unknown: 0,
             left_volumes: None,
+            inventory: None,
             items: Vec::new(),
             blocks: Blocks::new("10.208.0.0/20".parse().unwrap()),
             routes: scheduler::Routes::new(),
@@ -354,6 +357,7 @@ impl Sim {
                 self.world.networks.retain(|it| it.id != network_id);
             }
             Change::PinImage { .. } | Change::RecordVolume { .. } => panic!("this host reports neither"),
+            Change::EndAdoption { .. } => panic!("this host has nothing to adopt"),
             Change::Forget(id) => self.world.replicas.retain(|it| it.id != id),
             Change::Item { service_id, outcome } => {
                 let deployment = self.world.deployment.as_mut().unwrap();

@@ -29,6 +29,8 @@ pub struct NewDeployment {
     pub services: Vec<Service>,
     /// Releases that are new; their numbers are given here.
     pub releases: Vec<Release>,
+    /// What an adoption records with it.
+    pub writes: Vec<super::steps::ProjectWrite>,
     /// What goes from where to where.
     pub items: Vec<DeploymentItem>,
     /// Who wants it.
@@ -91,6 +93,9 @@ impl Store {
 
 fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Deployment, StoreError> {
     put_project(db, new)?;
+    new.writes
+        .iter()
+        .try_for_each(|write| super::steps::apply(db, &new.project.id, write, new.created_at))?;
     for service in &new.services {
         let mut insert = db.conn.prepare_cached(
             "INSERT INTO service (id, project_id, name, created_at) VALUES (?1, ?2, ?3, ?4)

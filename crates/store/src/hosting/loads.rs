@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
+use host_proto::inventory::Inventory;
 use model::hosting::{Host, NetworkPlace, ProjectWorld, RegistryCredential};
 use model::service::ServiceSpec;
 
@@ -24,6 +25,8 @@ pub struct HostLoad {
     pub networks: Vec<(String, NetworkPlace)>,
     /// Releases with ports that have replicas on it; empty when they were not asked for.
     pub ports: Vec<HostPorts>,
+    /// Its named volumes and foreign containers, if it has reported them.
+    pub inventory: Option<Inventory>,
 }
 
 /// The ports that a service has on a host.
@@ -113,6 +116,10 @@ pub(super) fn loads<P: Params + Copy>(
         let owner = owners.get(&place.project_id).ok_or(StoreError::Corrupt("network"))?;
         networks.entry(place.host_id.clone()).or_default().push((place.global_name(owner), place));
     }
+    let sql = format!("SELECT host_id, inventory FROM host_inventory WHERE {on_host}");
+    let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "host id")?, json::read(row, 1, "inventory")?));
+    let mut inventories =
+        BTreeMap::<HostId, Inventory>::from_iter(json::rows(&mut conn.prepare_cached(&sql)?, params, row)?);
     let which = which.replace("{}", "r.host_id");
     let sql = format!("SELECT host_id, count(*) FROM replica r WHERE {which} GROUP BY host_id");
     let count = |row: &Row<'_>| {
@@ -146,6 +153,7 @@ pub(super) fn loads<P: Params + Copy>(
         replicas: counts.get(&host.id).copied().unwrap_or(0),
         networks: networks.remove(&host.id).unwrap_or_default(),
         ports: used.remove(&host.id).unwrap_or_default(),
+        inventory: inventories.remove(&host.id),
         host,
     };
     Ok(found.into_iter().map(load).collect())

@@ -149,7 +149,8 @@ const REPLICA: &str =
 pub(super) fn on_host(conn: &Connection, host: &HostId) -> Result<Vec<ProjectWorld>, StoreError> {
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
                UNION SELECT project_id FROM network_place WHERE host_id = ?1
-               UNION SELECT project_id FROM volume_place WHERE host_id = ?1";
+               UNION SELECT project_id FROM volume_place WHERE host_id = ?1
+               UNION SELECT project_id FROM adoption WHERE host_id = ?1";
     let ids: Vec<String> =
         json::rows(&mut conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get(0)?))?;
     let rows = ids.iter().map(|id| rows_of(conn, id));
@@ -197,7 +198,18 @@ pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorl
             releases.insert(id.clone(), release);
         }
     }
-    Ok(Some(ProjectWorld { project, services, releases, replicas, jobs, networks, volumes, deployment }))
+    let adoption = super::adoption::get(conn, id)?;
+    Ok(Some(ProjectWorld {
+        project,
+        services,
+        releases,
+        replicas,
+        jobs,
+        networks,
+        volumes,
+        deployment,
+        adoption,
+    }))
 }
 
 /// A release of before they kept what their networks and volumes are: what its project says of those, or where they have a

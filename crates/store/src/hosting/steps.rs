@@ -47,6 +47,8 @@ pub enum ProjectWrite {
     Doom(VolumeId),
     /// A volume on a dead host is given up. Its data is not deleted.
     Abandon(VolumeId),
+    /// The project's adoption is recorded, updated or forgotten.
+    Adoption(Option<model::hosting::Adoption>),
 }
 
 /// What a host says of a replica.
@@ -178,7 +180,7 @@ pub(super) fn outcome(outcome: &ItemOutcome) -> (&'static str, Option<&str>) {
     }
 }
 
-fn apply(
+pub(super) fn apply(
     db: &mut Db<'_>,
     project: &ProjectId,
     write: &ProjectWrite,
@@ -218,6 +220,7 @@ fn apply(
         ProjectWrite::Abandon(id) => {
             db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
         }
+        ProjectWrite::Adoption(adoption) => super::adoption::put(db.conn, project, adoption.as_ref())?,
         ProjectWrite::Doom(id) => {
             let sql = "UPDATE volume_place SET doomed = 1 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute([id.as_str()])?;

@@ -67,6 +67,7 @@ async fn begin(store: &Store, service: &Service, version: u64, internal: bool, r
         outcome: ItemOutcome::Waiting,
     };
     let new = NewDeployment {
+        writes: Vec::new(),
         project,
         source: None,
         expected: Expected::OneOf(vec![version]),

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId};
-use model::hosting::{Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace};
+use model::hosting::{
+    Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Phase, Project, ProjectWorld,
+    Release, Replica, Service, VolumePlace,
+};
 use model::service::{Order, Scale, ServiceSpec, Spread};
 use scheduler::blocks::parted;
 use scheduler::left::{self, Left};
 use scheduler::{HostView, place, words};
 use server_base::clock;
-use store::StoreError;
+use store::{ProjectWrite, StoreError};
 
 use super::size::{self, Growths};
 use super::{
@@ -24,6 +27,10 @@ pub(crate) struct Outline {
     pub(crate) project: Project,
     /// Each service, those first that others depend on; those that go last.
     pub(crate) planned: Vec<Planned>,
+    /// Volumes that start empty, files that are deleted and foreign containers that are stopped.
+    pub(crate) destructive: Vec<String>,
+    /// What an adoption records with the deployment.
+    pub(super) writes: Vec<ProjectWrite>,
     /// What somebody should look at.
     pub(crate) warnings: Vec<String>,
     /// Why it would not come to its end.
@@ -40,6 +47,8 @@ impl Outline {
         Self {
             project,
             planned,
+            destructive: Vec::new(),
+            writes: Vec::new(),
             warnings: Vec::new(),
             refusals: Vec::new(),
             sizes: BTreeMap::new(),
@@ -69,8 +78,12 @@ pub(crate) struct Planned {
     pub(crate) hosts: Vec<String>,
     /// How its replicas are spread, in words, when it asks for that.
     pub(crate) spread: Option<String>,
-    /// Whether it has anonymous volumes, which force a stop-first update.
-    pub(crate) anonymous_volumes: bool,
+    /// The hosts on which it starts containers.
+    pub(super) starts_on: Vec<HostId>,
+    /// Whether its volumes force a stop-first update.
+    pub(crate) stop_first: bool,
+    /// What it takes over from Docker Compose.
+    pub(super) adopted: Vec<String>,
 }
 
 /// What happens to a service.
@@ -102,6 +115,32 @@ impl Change {
 }
 
 impl Outline {
+    /// What each changed service goes from and to.
+    pub(super) fn items(&self) -> Vec<DeploymentItem> {
+        let item = |planned: &Planned| DeploymentItem {
+            service_id: planned.service.id.clone(),
+            service_name: planned.service.name.clone(),
+            from: planned.service.current.clone(),
+            to: planned.release.as_ref().map(|release| release.id.clone()),
+            outcome: ItemOutcome::Waiting,
+        };
+        self.planned.iter().filter(|it| it.change != Change::Unchanged).map(item).collect()
+    }
+
+    fn as_deployment(&self) -> Deployment {
+        Deployment {
+            id: DeploymentId(0),
+            project_id: self.project.id.clone(),
+            state: DeploymentState::Running,
+            reason: None,
+            items: self.items(),
+            created_by: String::new(),
+            message: String::new(),
+            created_at: clock::now(),
+            finished_at: None,
+        }
+    }
+
     /// Whether everything is as it should be already.
     pub(crate) fn is_nothing(&self) -> bool {
         self.planned.iter().all(|it| it.change == Change::Unchanged)
@@ -143,6 +182,11 @@ impl Services {
         let mut world = ProjectWorld { project: project.clone(), ..rows };
         let mut planned = Vec::new();
         let mut services = self.with_host_ports(&world, &wish.compose.services).await?;
+        let adopted = match &wish.adopt {
+            Some(adopt) => self.adopt(&mut world, adopt, &services).await?,
+            None => Default::default(),
+        };
+        super::storage::use_in_place(&world, &mut services);
         super::binds::separate_read_only(&world, &mut services);
         for wished in in_order(&services) {
             planned.push(planned_service(&world, wished, files, wish.force)?);
@@ -154,11 +198,10 @@ impl Services {
                 planned.push(going(&world, service));
             }
         }
-        // Placement looks at all releases of the project, as it will once the deployment runs.
-        world
-            .releases
-            .extend(planned.iter().flat_map(|it| &it.release).map(|it| (it.id.clone(), it.clone())));
         let mut outline = Outline::new(project, planned);
+        (outline.writes, outline.destructive) = adopted;
+        let deleted = self.deleted_files(&outline, &world, &wish.upload_files).await?;
+        outline.destructive.extend(deleted);
         let size = |it: &Given| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         outline.sizes = wish.contents.iter().filter_map(size).collect();
         outline.warnings.extend(wish.compose.warnings.iter().map(ToString::to_string));
@@ -170,13 +213,20 @@ impl Services {
     pub(super) async fn placed(&self, outline: Outline, world: &ProjectWorld) -> Result<Outline, StoreError> {
         let published = |it: &Planned| it.release.as_ref().is_some_and(|it| !it.spec.ports.is_empty());
         let ports = has_ports(world) || outline.planned.iter().any(published);
+        // Placement sees the project as it will once the deployment runs, so a port that one service gives up is free.
+        let mut world = ProjectWorld { deployment: Some(outline.as_deployment()), ..world.clone() };
+        world
+            .releases
+            .extend(outline.planned.iter().flat_map(|it| &it.release).map(|it| (it.id.clone(), it.clone())));
+        let world = &world;
         let home = Wanted::at_home(world, ports);
         let mut placed = outline.clone();
-        if placed.place(world, &self.host_views(&home).await?) {
-            return self.weighed(super::domains::check(self, placed).await?).await;
+        let mut hosts = self.host_views(&home).await?;
+        if !placed.place(world, &hosts) {
+            (placed, hosts) = (outline, self.host_views(&home.everywhere()).await?);
+            placed.place(world, &hosts);
         }
-        let mut placed = outline;
-        placed.place(world, &self.host_views(&home.everywhere()).await?);
+        self.review_storage(&mut placed, world, &hosts).await?;
         self.weighed(super::domains::check(self, placed).await?).await
     }
 }
@@ -228,6 +278,7 @@ impl Outline {
                 self.warnings.extend(begun(world, planned, release, hosts, &chosen));
                 let all = chosen.iter().copied().cycle();
                 let all: Vec<&HostView> = all.take(if chosen.is_empty() { 0 } else { comes }).collect();
+                planned.starts_on = all.iter().map(|view| view.host.id.clone()).collect();
                 size::add(&mut self.growths, world, planned, release, &all, &self.sizes);
                 if planned.change == Change::Changed && over.is_some() {
                     // All that run are replaced.
@@ -236,7 +287,7 @@ impl Outline {
                 names.extend(chosen.iter().map(|view| view.host.name.clone()));
                 planned.spread = over.map(|over| spread_words(over, world, planned, release, hosts, &chosen));
             }
-            planned.anonymous_volumes = scheduler::anonymous::in_use(world, &planned.service);
+            planned.stop_first = scheduler::anonymous::in_use(world, &planned.service);
             used.extend(names.iter().cloned());
             planned.hosts = names.into_iter().collect();
             self.warnings.extend(planned.shared_volumes().filter(|_| grows));
@@ -403,13 +454,15 @@ fn planned_service(
         service,
         is_new_service,
         is_new_release: kept.is_none(),
+        adopted: super::storage::describe(world, &wished.spec.container.mounts),
         release: Some(kept.unwrap_or(release)),
         change,
         changes,
         before,
         hosts: Vec::new(),
         spread: None,
-        anonymous_volumes: false,
+        starts_on: Vec::new(),
+        stop_first: false,
     })
 }
 
@@ -478,7 +531,9 @@ fn going(world: &ProjectWorld, service: &Service) -> Planned {
         before: u32::try_from(running).unwrap_or(u32::MAX),
         hosts: Vec::new(),
         spread: None,
-        anonymous_volumes: false,
+        starts_on: Vec::new(),
+        stop_first: false,
+        adopted: Vec::new(),
     }
 }
 
@@ -489,9 +544,7 @@ pub(crate) fn update_words(planned: &Planned) -> String {
         (Change::New, _) => "starts".to_owned(),
         (Change::Unchanged, _) => "left as is".to_owned(),
         (Change::Scaled, _) => "replicas are kept".to_owned(),
-        (_, Order::StartFirst) if !planned.anonymous_volumes => {
-            "one replica at a time, start first".to_owned()
-        }
+        (_, Order::StartFirst) if !planned.stop_first => "one replica at a time, start first".to_owned(),
         _ => "one replica at a time, stop first".to_owned(),
     }
 }

@@ -1,20 +1,24 @@
 //! An outline as the API tells it, and in words.
 
 use api::services::{Plan, PlannedService};
+use api::uploads::DeployPlan;
 
 use super::outline::update_words;
 use super::{Change, Outline, Planned};
 
 impl Outline {
     /// As the API tells it.
-    pub(crate) fn told(&self) -> Plan {
-        Plan {
+    pub(crate) fn told(&self) -> DeployPlan {
+        let destructive = self.destructive.iter().map(|line| format!("! {line}"));
+        let mut plan = DeployPlan::from(Plan {
             project: self.project.name.clone(),
             services: self.planned.iter().map(told).collect(),
             warnings: self.warnings.clone(),
             refusals: self.refusals.clone(),
-            text: self.planned.iter().flat_map(lines).collect(),
-        }
+            text: destructive.chain(self.planned.iter().flat_map(lines)).collect(),
+        });
+        plan.destructive.clone_from(&self.destructive);
+        plan
     }
 }
 
@@ -63,6 +67,7 @@ fn details(planned: &Planned) -> Vec<String> {
             lines.extend(spec.domains.iter().map(|it| format!("domain {}", scheduler::words::domain(it))));
         }
         lines.extend(super::binds::describe(&spec.container));
+        lines.extend(planned.adopted.iter().cloned());
         lines
             .extend(spec.host_access.then(|| format!("host access: {}", super::host_access::describe(spec))));
     }

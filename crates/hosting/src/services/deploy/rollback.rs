@@ -2,6 +2,7 @@
 
 use model::hosting::{Deployment, DeploymentState, Project, ProjectWorld, Release, Replica, Service};
 use model::service::{MAX_REPLICAS, NetworkSpec, Scale, ServiceSpec};
+use scheduler::storage::rollback_conflict;
 use server_base::clock;
 use store::{AuditEntry, Expected, ProjectWrite, StoreError};
 
@@ -62,7 +63,8 @@ impl Services {
         let (change, mut changes) =
             current.map_or((Change::New, Vec::new()), |it| compared(it, &target, false));
         changes.extend(note);
-        let disagrees = disagreement(&world, &service, &target);
+        let disagrees =
+            disagreement(&world, &service, &target).or_else(|| rollback_conflict(&world, &service, &target));
         let planned = planned(&world, &service, Some(target), is_copy, (change, changes));
         let mut outline = self.outlined(world, vec![planned]).await?;
         outline.refusals.extend(disagrees);
@@ -271,6 +273,8 @@ fn planned(
         before: current.map_or(0, |it| it.spec.scale.count()),
         hosts: Vec::new(),
         spread: None,
-        anonymous_volumes: false,
+        starts_on: Vec::new(),
+        stop_first: false,
+        adopted: Vec::new(),
     }
 }

@@ -36,7 +36,10 @@ pub(super) fn about_hosts(
             }
         }
     }
-    for volume in &release.spec.shared.volumes {
+    // An adopted volume keeps the name that Docker Compose gave it.
+    for volume in
+        release.spec.shared.volumes.iter().filter(|it| world.adoption.is_none() || it.engine_name.is_some())
+    {
         let name = |it: &model::service::VolumeSpec| it.engine_name.clone().map(|(_, name)| name);
         if world
             .volumes

@@ -4,7 +4,7 @@ use api::services::{
     DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson, ProjectList,
     Volume,
 };
-use api::uploads::DeployRequest;
+use api::uploads::{DeployPlan, DeployRequest};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -23,12 +23,15 @@ use crate::services::deploy::DeployError;
 /// Lists projects with their services.
 #[utoipa::path(get, path = "/projects", operation_id = "list_projects", tag = "services",
     responses((status = OK, description = "All projects, sorted by name.", body = ProjectList)))]
-pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ProjectList>, ApiError> {
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let mut items = Vec::new();
     for project in context.store.projects().await? {
         if let Some(world) = context.store.project(project.id.as_str()).await? {
-            items.push(told(&context, world, &hosts).await?);
+            items.push(told(&context, &caller, world, &hosts).await?);
         }
     }
     Ok(Json(ProjectList { items }))
@@ -40,42 +43,45 @@ pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Js
     responses((status = OK, description = "The project.", body = ProjectJson)))]
 pub(super) async fn show(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(name): PathPart,
 ) -> Result<Json<ProjectJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let world = find(&context, &name).await?;
-    Ok(Json(told(&context, world, &hosts).await?))
+    Ok(Json(told(&context, &caller, world, &hosts).await?))
 }
 
-/// Plans a deployment without changing anything.
+/// Plans a deployment without changing anything. Requires the operator role: a plan says whether a variable or a
+/// secret has a given value.
 #[utoipa::path(post, path = "/projects/{project}/plan", operation_id = "plan_deployment", tag = "services",
     request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
-    responses((status = OK, description = "The deployment plan.", body = Plan)))]
+    responses((status = OK, description = "The deployment plan.", body = DeployPlan)))]
 pub(super) async fn plan(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(name): PathPart,
     HugeBody(body): HugeBody<DeployRequest>,
-) -> Result<Json<Plan>, ApiError> {
+) -> Result<Json<DeployPlan>, ApiError> {
+    caller.require(Role::Operator)?;
     let name = project_name(&name)?;
     let planned = async {
         let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
         let mut plan = context.services.plan(&name, &wish).await?.told();
         let pending = builds.iter().filter(|it| it.image().is_none());
-        plan.text.splice(0..0, pending.map(|it| format!("* {}: build {}", it.service, it.repository)));
+        let at = plan.destructive.len();
+        plan.text.splice(at..at, pending.map(|it| format!("* {}: build {}", it.service, it.repository)));
         Ok(plan)
     };
     match planned.await {
         Ok(plan) => Ok(Json(plan)),
         // What cannot be worked out any further is a plan that would not begin.
-        Err(DeployError::Refused(refusals)) => Ok(Json(Plan {
+        Err(DeployError::Refused(refusals)) => Ok(Json(DeployPlan::from(Plan {
             project: name,
             services: Vec::new(),
             warnings: Vec::new(),
             refusals,
             text: Vec::new(),
-        })),
+        }))),
         Err(error) => Err(error.into()),
     }
 }
@@ -99,7 +105,8 @@ pub(super) async fn deploy(
             format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
         return Err(ApiError::conflict(text));
     }
-    let entry = caller.entry("project.deploy", format!("project/{name}"));
+    let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
+    let entry = caller.entry(action, format!("project/{name}"));
     let (_, deployment) = context.services.deploy(&name, &wish, &caller.name(), &entry).await?;
     begun(&context, deployment).await
 }
@@ -131,7 +138,10 @@ pub(super) async fn remove(
         return begun(&context, Some(going.clone())).await;
     }
     let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
-    if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() {
+    // An adoption stays on record until its containers are restored, and with its directories until data is given up.
+    let adopted =
+        world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || !(volumes || it.paths.is_empty()));
+    if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() && !adopted {
         context.store.remove_project(world.project.id, entry).await?;
         context.services.topology.invalidate();
         context.hub.projects_changed([name]);
@@ -154,7 +164,7 @@ fn removes(deployment: &Deployment, world: &ProjectWorld) -> bool {
     responses((status = OK, description = "The results, newest first.", body = DeploymentList)))]
 pub(super) async fn deployments(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<DeploymentList>, ApiError> {
     let parameters = parameters.only(&["project", "before", "limit"])?;
@@ -169,7 +179,7 @@ pub(super) async fn deployments(
     let next = found.last().filter(|_| full).map(|it| it.id.0.to_string());
     let mut items = Vec::new();
     for deployment in found {
-        items.push(told_deployment(&context, &deployment).await?);
+        items.push(service_json::for_caller(&caller, told_deployment(&context, &deployment).await?));
     }
     Ok(Json(DeploymentList { items, next }))
 }
@@ -180,11 +190,11 @@ pub(super) async fn deployments(
     responses((status = OK, description = "The deployment and its progress.", body = DeploymentJson)))]
 pub(super) async fn show_deployment(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<DeploymentJson>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(told_deployment(&context, &deployment).await?))
+    Ok(Json(service_json::for_caller(&caller, told_deployment(&context, &deployment).await?)))
 }
 
 /// Aborts a running deployment and rolls its services back. Requires the operator role.
@@ -245,6 +255,7 @@ async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiE
 
 async fn told(
     context: &Context,
+    caller: &Caller,
     world: ProjectWorld,
     hosts: &service_json::Hosts,
 ) -> Result<ProjectJson, ApiError> {
@@ -261,7 +272,9 @@ async fn told(
         used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&world, &it.spec),
     });
     let deployment = match &world.deployment {
-        Some(deployment) => Some(deployment_json(context, deployment, &world).await?),
+        Some(deployment) => {
+            Some(service_json::for_caller(caller, deployment_json(context, deployment, &world).await?))
+        }
         None => None,
     };
     Ok(ProjectJson {

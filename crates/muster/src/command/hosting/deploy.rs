@@ -1,12 +1,13 @@
-//! `muster deploy` and `muster diff`: what Compose files would do, and doing it.
+//! `muster deploy`, `adopt` and `diff`: what Compose files would do, and doing it.
 
-use api::services::Plan;
-use api::uploads::DeployRequest;
+use api::adoption::Adopt;
+use api::uploads::{DeployPlan as Plan, DeployRequest};
 use api::{Client, ClientError};
+use model::service::bind;
 
 use super::sources::{self, Sources, wrong};
 use super::{build_context, builds, deployments, limit, uploads};
-use crate::cli::{ComposeArgs, DeployArgs, DiffArgs, Format, Global};
+use crate::cli::{AdoptArgs, ComposeArgs, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
 use crate::context::client;
@@ -15,7 +16,16 @@ use crate::output::{self, safe};
 
 /// Deploys Compose files.
 pub(crate) fn deploy(args: DeployArgs, global: &Global) -> Result<(), Failure> {
-    runtime()?.block_on(deploy_files(args, global))
+    runtime()?.block_on(deploy_files(args, None, global))
+}
+
+/// Deploys Compose files in place of the containers that Docker Compose runs from them.
+pub(crate) fn adopt(args: AdoptArgs, global: &Global) -> Result<(), Failure> {
+    let AdoptArgs { host, compose_project, directory, mut deploy } = args;
+    deploy.compose.project.get_or_insert_with(|| compose_project.clone());
+    let mut adopt = Adopt::default();
+    (adopt.host, adopt.project, adopt.directory) = (host, compose_project, directory);
+    runtime()?.block_on(deploy_files(deploy, Some(adopt), global))
 }
 
 /// Shows what deploying them would do.
@@ -23,11 +33,11 @@ pub(crate) fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(plan_files(&args, global))
 }
 
-async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> {
+async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
     let format = args.output.format;
     let limit = limit(&args.attending)?;
     let client = client(&args.connection, global)?;
-    let (project, mut deploy, blobs) = request(&args.compose)?;
+    let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
     let plan = planned(&client, &project, &deploy).await?;
     if !plan.refusals.is_empty() {
@@ -41,6 +51,9 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
     }
     if !agree_as(args.consent, format, &plan, &text(&plan))? {
         return Ok(());
+    }
+    if args.consent.yes {
+        plan.destructive.iter().for_each(|line| output::note(&format!("! {}", safe(line))));
     }
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if !is_unchanged {
@@ -56,17 +69,41 @@ async fn deploy_files(args: DeployArgs, global: &Global) -> Result<(), Failure> 
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let (project, deploy, _) = request(&args.compose)?;
+    let (project, deploy, _) = request(&client, &args.compose, None).await?;
     let plan = planned(&client, &project, &deploy).await?;
     show(args.output.format, &plan)?;
     if plan.refusals.is_empty() { Ok(()) } else { Err(refused(&plan)) }
 }
 
 /// The project's name, the request, and the blobs that it refers to.
-fn request(args: &ComposeArgs) -> Result<(String, DeployRequest, uploads::Blobs), Failure> {
+async fn request(
+    client: &Client,
+    args: &ComposeArgs,
+    adopt: Option<Adopt>,
+) -> Result<(String, DeployRequest, uploads::Blobs), Failure> {
     let Sources { project, deploy, directory, binds, builds } = sources::read(args)?;
-    let (uploads, mut blobs) = uploads::pack(&directory, &binds, &args.no_upload)?;
+    // Absent for a new project, and on a server that predates adoption.
+    let known = match binds.is_empty() || adopt.is_some() {
+        true => None,
+        false => super::optional(client.adoption(&project).await)?,
+    };
+    let overlaps = |path: &str| {
+        known
+            .iter()
+            .flat_map(|it| &it.paths)
+            .any(|it| bind::overlaps(&bind::subpath(it), &bind::subpath(path)))
+    };
+    let in_place: Vec<String> = binds.iter().filter(|it| adopt.is_some() || overlaps(it)).cloned().collect();
+    if let Some(host) = known.as_ref().and_then(|it| it.host.as_ref()).filter(|_| !in_place.is_empty()) {
+        output::note(&safe(&format!(
+            "Not uploaded, because {host} uses them in place: {}",
+            in_place.join(", ")
+        )));
+    }
+    let excluded = [args.no_upload.as_slice(), &in_place].concat();
+    let uploads::Packed { uploads, files, mut blobs } = uploads::pack(&directory, &binds, &excluded)?;
     let mut request = DeployRequest::from(deploy);
+    (request.adopt, request.upload_files) = (adopt, known.map(|_| files).unwrap_or_default());
     (request.uploads, request.allow_host_access) = (uploads, args.allow_host_access);
     let mut packer = build_context::Packer::default();
     for (service, build) in builds {
@@ -99,7 +136,7 @@ async fn require_working(client: &Client, project: &str) -> Result<(), Failure> 
 
 /// The server's plan; its warnings are told beside it.
 async fn planned(client: &Client, project: &str, deploy: &DeployRequest) -> Result<Plan, Failure> {
-    let plan = client.plan_request(project, deploy).await.map_err(of_files)?;
+    let plan = client.deploy_plan(project, deploy).await.map_err(of_files)?;
     plan.warnings.iter().for_each(|warning| {
         // Those about a place in a file have the word already.
         match warning.contains(": warning: ") {

@@ -2,6 +2,7 @@
 
 mod upgrades;
 
+use api::adoption::ComposeProject;
 use api::hosts::{ChangeHost, Host, JoinToken};
 
 use super::{availability, bytes, counted, join, or_dash, page, watched};
@@ -106,8 +107,40 @@ fn memory(host: &Host) -> String {
 }
 
 async fn show(args: &HostsShow, global: &Global) -> Result<(), Failure> {
-    let host = client(&args.connection, global)?.host(&args.host).await?.value;
-    output::value(args.output.format, &host, || details(&host), || vec![host.name.clone()])
+    #[derive(serde::Serialize)]
+    struct Shown<'a> {
+        #[serde(flatten)]
+        host: &'a Host,
+        compose_projects: &'a [ComposeProject],
+    }
+    let client = client(&args.connection, global)?;
+    let host = client.host(&args.host).await?.value;
+    let projects = super::optional(client.compose_projects(&args.host).await)?.unwrap_or_default().items;
+    let text = || details(&host) + &compose_projects(&host, &projects);
+    output::value(args.output.format, &Shown { host: &host, compose_projects: &projects }, text, || {
+        vec![host.name.clone()]
+    })
+}
+
+fn compose_projects(host: &Host, projects: &[ComposeProject]) -> String {
+    if projects.is_empty() {
+        return String::new();
+    }
+    let row = |it: &ComposeProject| {
+        let running = format!("{}/{}", it.running, it.containers.len());
+        vec![
+            safe(&it.name),
+            running,
+            or_dash(Some(&it.directory)),
+            or_dash(Some(&it.volumes.join(", "))),
+            or_dash(it.adopted_as.as_deref()),
+        ]
+    };
+    let table = output::table(
+        &["compose project", "running", "directory", "volumes", "adopted as"],
+        projects.iter().map(row),
+    );
+    format!("\n\n{table}\n\nTake one over from its directory: muster adopt {} PROJECT", safe(&host.name))
 }
 
 fn details(host: &Host) -> String {

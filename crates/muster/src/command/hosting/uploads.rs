@@ -19,18 +19,29 @@ use crate::output::{self, safe};
 
 /// The most files of one mount source.
 const MAX_FILES: u64 = 100_000;
+/// The most bytes of file names in a request.
+const MAX_LISTED: usize = 6 << 20;
 /// A directory that has nothing else counts as empty.
 const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
 
 /// Blobs by their SHA-256.
 pub(super) type Blobs = BTreeMap<String, Vec<u8>>;
 
+/// The sources of a project's relative bind mounts, by path.
+#[derive(Default)]
+pub(super) struct Packed {
+    pub(super) uploads: BTreeMap<String, Upload>,
+    /// The files, links and excluded paths of each, as far as they fit in a request.
+    pub(super) files: BTreeMap<String, Vec<String>>,
+    pub(super) blobs: Blobs,
+}
+
 /// Packs those of `sources` that exist in `directory`, without the `excluded` paths.
 pub(super) fn pack(
     directory: &Path,
     sources: &BTreeSet<String>,
     excluded: &[String],
-) -> Result<(BTreeMap<String, Upload>, Blobs), Failure> {
+) -> Result<Packed, Failure> {
     let excluded: Vec<String> = excluded.iter().map(|it| bind::subpath(it)).collect();
     let related = |path: &String| {
         sources
@@ -45,11 +56,11 @@ pub(super) fn pack(
         ))
         .hint("Paths are relative to the Compose file."));
     }
-    let (mut uploads, mut blobs) = (BTreeMap::new(), Blobs::new());
+    let (mut packed, mut listed) = (Packed::default(), 0);
     for source in sources {
         let failed = |error: io::Error| {
             Failure::new(Kind::Content, safe(&format!("cannot upload {source}: {error}")))
-                .hint(safe(&format!("Leave it out with --no-upload {source}, or name a path inside it.")))
+                .hint(safe(&format!("Leave it out with --no-upload {source}, or name a path inside it. To use data that is already on the host, see muster adopt.")))
         };
         let mut packer = Packer {
             directory,
@@ -57,6 +68,7 @@ pub(super) fn pack(
             sources,
             archive: Builder::new(Vec::new()),
             upload: Upload::default(),
+            files: Vec::new(),
         };
         if packer.is_excluded(source) || !directory.join(source).try_exists().map_err(failed)? {
             continue;
@@ -65,11 +77,13 @@ pub(super) fn pack(
         for chunk in packer.archive.into_inner().map_err(failed)?.chunks(MAX_BLOB) {
             let sha256 = hex::encode(Sha256::digest(chunk));
             packer.upload.chunks.push(sha256.clone());
-            blobs.insert(sha256, chunk.to_vec());
+            packed.blobs.insert(sha256, chunk.to_vec());
         }
-        uploads.insert(source.clone(), packer.upload);
+        packed.uploads.insert(source.clone(), packer.upload);
+        listed += packer.files.iter().map(|it| it.len() + 3).sum::<usize>();
+        packed.files.extend((listed <= MAX_LISTED).then(|| (source.clone(), packer.files)));
     }
-    Ok((uploads, blobs))
+    Ok(packed)
 }
 
 struct Packer<'a> {
@@ -78,11 +92,16 @@ struct Packer<'a> {
     sources: &'a BTreeSet<String>,
     archive: Builder<Vec<u8>>,
     upload: Upload,
+    files: Vec<String>,
 }
 
 impl Packer<'_> {
     fn is_excluded(&self, relative: &str) -> bool {
         self.excluded.iter().any(|it| Path::new(&bind::subpath(relative)).starts_with(it))
+    }
+
+    fn list(&mut self, name: &str) {
+        self.files.push(name.strip_prefix("root/").unwrap_or_default().to_owned());
     }
 
     fn add(&mut self, relative: &str, name: &str) -> io::Result<()> {
@@ -91,6 +110,7 @@ impl Packer<'_> {
             let mut marker = Header::new_gnu();
             marker.set_entry_type(EntryType::Fifo);
             marker.set_size(0);
+            self.list(name);
             return self.archive.append_data(&mut marker, name, io::empty());
         }
         let path = self.directory.join(relative);
@@ -139,6 +159,7 @@ impl Packer<'_> {
             output::warning(&safe(&format!("{relative} is a socket, FIFO or device and is not uploaded")));
             return Ok(());
         }
+        self.list(name);
         self.upload.files += 1;
         Ok(())
     }
@@ -195,7 +216,7 @@ mod tests {
         excluded: &[String],
     ) -> Result<BTreeMap<String, Upload>, Failure> {
         pack(directory, &sources.iter().map(|it| (*it).to_owned()).collect(), excluded)
-            .map(|(uploads, _)| uploads)
+            .map(|packed| packed.uploads)
     }
 
     #[test]

@@ -1,0 +1,30 @@
+//! The foreign containers that an adoption stops, and restores if it fails. This is the one exception to STATE-8, and a
+//! host carries it out only if it permits host access.
+
+use serde::{Deserialize, Serialize};
+
+/// The containers of one Compose project.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    /// Unique for each adoption.
+    pub id: String,
+    /// `true`: stop them and disable their restart policies. `false`: restore them.
+    pub stop: bool,
+    /// The containers as they were before.
+    pub containers: Vec<Original>,
+}
+
+/// A container before the adoption.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Original {
+    /// The engine's id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Whether it was running.
+    pub running: bool,
+    /// Its restart policy, in the syntax of `docker run --restart`.
+    pub restart: String,
+    /// The length of its longest dependency chain. Higher stages stop first and start last.
+    pub stage: u32,
+}

@@ -1,0 +1,139 @@
+//! The data side of a plan: adoption from Docker Compose, directories that are used in place, and the review of volumes.
+
+use std::collections::BTreeSet;
+
+use api::adoption::Adopt;
+use compose::Service;
+use model::hosting::ProjectWorld;
+use model::service::{Mount, MountSource, Order, Shared};
+use scheduler::HostView;
+use scheduler::storage::{Proposed, order, review};
+use server_base::clock;
+use store::{ProjectWrite, StoreError};
+
+use super::{Change, DeployError, Outline, Services};
+use crate::services::allocate::{random, volume_place};
+use crate::services::views::Wanted;
+
+impl Services {
+    /// Adds the volumes and directories of a Compose project to `world`. Returns the writes that record them, and the
+    /// plan's destructive lines.
+    pub(super) async fn adopt(
+        &self,
+        world: &mut ProjectWorld,
+        adopt: &Adopt,
+        services: &[Service],
+    ) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
+        let unknown =
+            || DeployError::Unknown(format!("host {:?} not found; see muster hosts list", adopt.host));
+        let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
+        let wanted =
+            Wanted { project: &world.project.id, among: Some([host.id.clone()].into()), ports: false };
+        let view = self.host_views(&wanted).await?.pop().ok_or_else(unknown)?;
+        let request = scheduler::adoption::Request {
+            id: hex::encode(random::<8>()?),
+            view: &view,
+            compose_project: &adopt.project,
+            directory: adopt.directory.as_deref(),
+            services: services.iter().map(|it| (it.name.as_str(), &it.spec)).collect(),
+        };
+        let adopted =
+            scheduler::adoption::plan(world, &request).map_err(|why| DeployError::Refused(vec![why]))?;
+        let mut writes = vec![ProjectWrite::Adoption(Some(adopted.adoption.clone()))];
+        world.adoption = Some(adopted.adoption);
+        for spec in adopted.volumes {
+            let place = volume_place(world, host.id.clone(), spec, clock::now())?;
+            writes.push(ProjectWrite::Volume(place.clone()));
+            world.volumes.push(place);
+        }
+        Ok((writes, adopted.destructive))
+    }
+
+    /// Adds what the deployment would do to data.
+    pub(super) async fn review_storage(
+        &self,
+        outline: &mut Outline,
+        world: &ProjectWorld,
+        hosts: &[HostView],
+    ) -> Result<(), StoreError> {
+        let changed = outline.planned.iter().filter(|it| it.change != Change::Unchanged);
+        let proposed = changed.map(|it| Proposed {
+            service: &it.service,
+            release: it.release.as_ref(),
+            hosts: hosts.iter().filter(|view| it.starts_on.contains(&view.host.id)).collect(),
+        });
+        let proposed: Vec<Proposed<'_>> = proposed.collect();
+        let stateful =
+            proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.container.has_volume()));
+        let mut neighbours = Vec::new();
+        for host in
+            stateful.flat_map(|it| &it.hosts).map(|view| view.host.id.clone()).collect::<BTreeSet<_>>()
+        {
+            neighbours.extend(self.store.projects_on(host).await?);
+        }
+        let mut findings = review(world, &proposed, hosts, &neighbours);
+        let releases = outline.planned.iter().flat_map(|it| &it.release);
+        let forced =
+            |it: &&model::hosting::Release| order(world, it, releases.clone()) != it.spec.update.order;
+        let forced: Vec<_> = releases.clone().filter(forced).map(|it| it.service_id.clone()).collect();
+        for planned in outline.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
+            planned.stop_first = true;
+            findings.warnings.extend((planned.change == Change::Changed).then(|| {
+                format!(
+                    "{}: updated stop-first, because it is the only writer of its data; set x-muster.share_volumes to let two replicas write",
+                    planned.service.name
+                )
+            }));
+        }
+        outline.destructive.append(&mut findings.destructive);
+        outline.warnings.append(&mut findings.warnings);
+        outline.refusals.append(&mut findings.refusals);
+        Ok(())
+    }
+}
+
+/// Turns the relative bind mounts that an adoption took over into host paths. Adopting was the consent to that.
+pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
+    let Some(adoption) = &world.adoption else { return };
+    for Service { spec, explicit_order, .. } in services {
+        let mut in_place = false;
+        for mount in &mut spec.container.mounts {
+            let Some((subpath, path)) =
+                mount.bind_subpath().and_then(|it| Some((it, adoption.host_path(it)?)))
+            else {
+                continue;
+            };
+            spec.container.uploads.remove(subpath);
+            *mount = Mount::new(
+                mount.target.clone(),
+                MountSource::HostPath { path, create: true },
+                mount.read_only,
+            );
+            in_place = true;
+        }
+        if in_place {
+            spec.host_access = true;
+            spec.shared = Shared::of(&spec.container, &world.project.networks, &world.project.volumes);
+            if !*explicit_order {
+                spec.update.order = Order::StopFirst;
+            }
+        }
+    }
+}
+
+/// What a service takes over from Docker Compose, for the plan.
+pub(super) fn describe(world: &ProjectWorld, mounts: &[Mount]) -> Vec<String> {
+    let Some(adoption) = &world.adoption else { return Vec::new() };
+    let line = |mount: &Mount| match &mount.source {
+        MountSource::HostPath { path, .. } if adoption.contains(path) => {
+            Some(format!("{path}: used in place, not uploaded"))
+        }
+        MountSource::Volume { volume, .. } if adoption.pending.is_some() => {
+            let (_, name) =
+                world.volumes.iter().find(|it| it.spec.name == *volume)?.spec.engine_name.as_ref()?;
+            Some(format!("volume {volume}: the existing volume {name}"))
+        }
+        _ => None,
+    };
+    mounts.iter().filter_map(line).collect()
+}

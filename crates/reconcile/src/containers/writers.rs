@@ -1,0 +1,121 @@
+//! One writer per volume: the check that every start of a container passes. The desired state says which mounts are
+//! exclusive, and which services share them on purpose.
+
+use std::collections::BTreeSet;
+
+use host_proto::DesiredState;
+use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec};
+use host_proto::id::ServiceId;
+use host_proto::inventory::{Storage, same_image};
+
+use super::{Grouped, leaving};
+use crate::actual::{Actual, Container};
+use crate::item::Item;
+use crate::plan::{Planner, Why};
+
+/// A mount that no other container may write.
+struct Exclusive<'a> {
+    storage: Storage,
+    target: &'a str,
+    except: &'a BTreeSet<ServiceId>,
+}
+
+fn exclusive<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> impl Iterator<Item = Exclusive<'a>> {
+    spec.sole_writer.iter().filter_map(|(target, except)| {
+        let storage = match spec.mounts.iter().find(|it| it.target == *target) {
+            None => Storage::volume(spec.inherited_volumes.get(target)?, None),
+            Some(mount) => match &mount.source {
+                MountSource::Volume { volume_id } => {
+                    Storage::volume(&desired.volume(volume_id)?.name, mount.options.subpath.as_deref())
+                }
+                MountSource::HostPath { path } => Storage::host_path(path),
+                MountSource::File { .. } | MountSource::Tmpfs { .. } => return None,
+            },
+        };
+        Some(Exclusive { storage, target, except })
+    })
+}
+
+/// The removals that must finish before a replica starts, or why it cannot start now.
+pub(super) fn check(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    grouped: &Grouped<'_>,
+) -> Result<Vec<Item>, Why> {
+    let mut needs = Vec::new();
+    for mine in exclusive(planner.desired, spec) {
+        let waits =
+            |name: &str| Why::Waits(vec![format!("{name} to stop, because it writes to {}", mine.storage)]);
+        if let Some(name) = foreign_writer(planner.actual, spec, &mine.storage) {
+            return Err(waits(name));
+        }
+        let mut others = planner.desired.replicas.iter().filter(|it| it.replica_id != spec.replica_id);
+        if let Some(other) =
+            others.find(|it| may_run(planner, it, grouped) && competes(planner, spec, &mine, it))
+        {
+            return Err(waits(&other.name));
+        }
+        for (item, other) in unlisted(planner, grouped) {
+            let may_run = other.is_active() || planner.memory.is_busy(&item);
+            if !may_run || mine.except.contains(&other.service_id) || !writes(other, spec, &mine) {
+                continue;
+            }
+            if !leaving(planner).contains(&other.id) {
+                return Err(waits(&other.name));
+            }
+            needs.push(item);
+        }
+    }
+    Ok(needs)
+}
+
+/// Names a foreign container that somebody started beside a running replica.
+pub(crate) fn warning(desired: &DesiredState, actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
+    exclusive(desired, spec).find_map(|mine| {
+        let name = foreign_writer(actual, spec, &mine.storage)?;
+        Some(format!(
+            "container {name} also writes to {}; stop it to avoid corrupting the data",
+            mine.storage
+        ))
+    })
+}
+
+fn foreign_writer<'a>(actual: &'a Actual, spec: &ReplicaSpec, storage: &Storage) -> Option<&'a str> {
+    let found = actual.foreign.iter().find(|it| it.writes(storage, &spec.project, &spec.image.reference));
+    found.map(|it| it.name.as_str())
+}
+
+/// Whether a listed replica runs, or this plan or an unfinished step may start it.
+fn may_run(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> bool {
+    let item = Item::Replica(spec.replica_id.clone());
+    grouped.main.get(&spec.replica_id).is_some_and(|it| it.is_active())
+        || (spec.desired == DesiredRun::Running
+            && (planner.is_planned(&item) || planner.memory.is_busy(&item)))
+}
+
+/// A project's jobs are meant to run beside its replicas, and so is a replica that does not claim the storage.
+fn competes(planner: &Planner<'_>, spec: &ReplicaSpec, mine: &Exclusive<'_>, other: &ReplicaSpec) -> bool {
+    let same_project = spec.project == other.project;
+    let job = same_project && [spec.desired, other.desired].contains(&DesiredRun::Job);
+    let related = same_project || same_image(&spec.image.reference, &other.image.reference);
+    !job && !mine.except.contains(&other.service_id)
+        && exclusive(planner.desired, other).any(|its| mine.storage.conflicts(&its.storage, related))
+}
+
+/// Our containers that the state does not describe.
+fn unlisted<'a>(planner: &Planner<'_>, grouped: &Grouped<'a>) -> Vec<(Item, &'a Container)> {
+    let listed: BTreeSet<_> = planner.desired.replicas.iter().map(|it| &it.replica_id).collect();
+    let main = grouped.main.iter().filter(|(id, _)| !listed.contains(*id));
+    let main = main.map(|(id, it)| (Item::Replica((*id).clone()), *it));
+    main.chain(grouped.surplus.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
+}
+
+fn writes(other: &Container, spec: &ReplicaSpec, mine: &Exclusive<'_>) -> bool {
+    let related = other.title.split('/').next() == Some(&spec.project);
+    let is_subpath = mine.storage.volume.is_some() && !mine.storage.path.is_empty();
+    other.mounts.iter().filter(|it| !it.read_only).any(|it| {
+        // The engine does not list a volume's subpath, so the mount point tells subpaths apart.
+        let elsewhere = is_subpath && it.storage.path.is_empty() && it.target != mine.target;
+        !elsewhere && mine.storage.conflicts(&it.storage, related)
+    })
+}

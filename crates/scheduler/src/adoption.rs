@@ -1,0 +1,114 @@
+//! The course of an adoption. The original containers stop before the first replica is created. They stay stopped if
+//! the deployment succeeds, and are restored once the project has nothing left to run.
+
+mod plan;
+
+use std::time::Duration;
+
+use host_proto::desired::Takeover;
+use host_proto::report::ItemState;
+use model::UnixMillis;
+use model::hosting::{ProjectWorld, Release};
+use model::service::MountSource;
+
+pub use plan::{Adopted, Request, plan};
+
+use crate::place::Refusal;
+use crate::step::Change;
+use crate::world::{HostView, Presence};
+
+/// How long the original containers may take to stop.
+const STOP_DEADLINE: Duration = Duration::from_mins(15);
+
+/// How far the host is with the original containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Done,
+    Waiting,
+    Failed(String),
+}
+
+/// What the host is to do with the original containers now.
+pub(crate) fn takeover(world: &ProjectWorld) -> Option<Takeover> {
+    let pending = world.adoption.as_ref()?.pending.as_ref()?;
+    let stop = world.containers().next().is_some()
+        || world.services.iter().any(|it| world.wanted(it).release.is_some());
+    Some(Takeover { stop, ..pending.clone() })
+}
+
+fn view<'a>(world: &ProjectWorld, hosts: &'a [HostView]) -> Option<&'a HostView> {
+    hosts.iter().find(|view| world.adoption.as_ref().is_some_and(|it| it.host_id == view.host.id))
+}
+
+fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
+    if view.inventory.as_ref().and_then(|it| it.takeovers.get(&takeover.id)) == Some(&stop) {
+        return Progress::Done;
+    }
+    let mut failed =
+        view.items.iter().filter(|it| matches!(it.state, ItemState::Failed | ItemState::Refused));
+    let failed = failed.find(|item| takeover.containers.iter().any(|it| it.id == item.id));
+    let failed = failed.map(|it| format!("{}: {}", it.name, it.error.as_deref().unwrap_or("failed")));
+    let blind = view
+        .presence
+        .blindness(&view.host.name, view.engine_down)
+        .filter(|_| view.presence != Presence::Awaited);
+    blind.or(failed).map_or(Progress::Waiting, Progress::Failed)
+}
+
+/// Whether the original containers have stopped, so that replicas can be created.
+pub(crate) fn stopped(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Progress {
+    let Some((takeover, view)) = takeover(world).zip(view(world, hosts)) else { return Progress::Done };
+    let late = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
+    match progress(&takeover, true, view) {
+        Progress::Waiting if late => {
+            Progress::Failed("the Compose containers did not stop in time".to_owned())
+        }
+        Progress::Failed(why) => Progress::Failed(format!("cannot stop the Compose containers: {why}")),
+        other => other,
+    }
+}
+
+/// What a rollback adds to its reason about the original containers; `None` while it waits for them.
+pub(crate) fn restored(world: &ProjectWorld, hosts: &[HostView]) -> Option<String> {
+    let Some((takeover, view)) = takeover(world).zip(view(world, hosts)) else { return Some(String::new()) };
+    let runs =
+        |id: &str| view.inventory.iter().flat_map(|it| &it.containers).any(|it| it.id == id && it.running);
+    match (
+        progress(&takeover, false, view),
+        takeover.containers.iter().find(|it| it.running && !runs(&it.id)),
+    ) {
+        (Progress::Waiting, _) => None,
+        (Progress::Failed(why), _) => Some(format!("; the Compose containers are not restored yet: {why}")),
+        (Progress::Done, Some(down)) => Some(format!("; the Compose container {} is not running", down.name)),
+        (Progress::Done, None) => Some("; the Compose containers are running again".to_owned()),
+    }
+}
+
+/// Ends an adoption whose deployment is over. One that failed is forgotten once the containers are restored.
+pub(crate) fn end(world: &ProjectWorld, hosts: &[HostView]) -> Option<Change> {
+    let takeover = takeover(world).filter(|_| world.deployment.is_none())?;
+    let succeeded = world.services.iter().any(|it| it.current.is_some());
+    let restored = !takeover.stop
+        && view(world, hosts).is_some_and(|it| progress(&takeover, false, it) == Progress::Done);
+    (succeeded || restored).then_some(Change::EndAdoption { succeeded })
+}
+
+/// Everything starts on the adopted host, and a service that uses its directories in place stays there.
+pub(crate) fn refusal(
+    world: &ProjectWorld,
+    release: &Release,
+    host: &HostView,
+    hosts: &[HostView],
+) -> Option<Refusal> {
+    let adoption = world.adoption.as_ref().filter(|it| it.host_id != host.host.id)?;
+    let home = view(world, hosts).map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
+    if adoption.pending.is_some() {
+        return Some(Refusal::NotNamed { wanted: home });
+    }
+    release.spec.container.mounts.iter().find_map(|mount| match &mount.source {
+        MountSource::HostPath { path, .. } if adoption.contains(path) => {
+            Some(Refusal::VolumeElsewhere { volume: path.clone(), host: home.clone() })
+        }
+        _ => None,
+    })
+}

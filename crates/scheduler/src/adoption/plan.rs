@@ -1,0 +1,247 @@
+//! Matches a project's files with the containers that Docker Compose runs on a host: which volumes and directories the
+//! project takes over, and which containers stop.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use host_proto::desired::{Original, Takeover, is_sha256};
+use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
+use model::hosting::{Adoption, ProjectWorld};
+use model::service::{Mount, MountSource, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
+
+use crate::desired::engine_volume_name;
+use crate::world::HostView;
+
+/// What to adopt.
+#[derive(Debug, Clone)]
+pub struct Request<'a> {
+    /// Unique for this attempt.
+    pub id: String,
+    /// The host.
+    pub view: &'a HostView,
+    /// The project's name under Docker Compose.
+    pub compose_project: &'a str,
+    /// The project directory on the host, if its containers do not record it.
+    pub directory: Option<&'a str>,
+    /// The services of the files, by name.
+    pub services: BTreeMap<&'a str, &'a ServiceSpec>,
+}
+
+/// What an adoption takes over.
+#[derive(Debug, Clone)]
+pub struct Adopted {
+    /// The record that the project keeps.
+    pub adoption: Adoption,
+    /// Existing Docker volumes that become the project's.
+    pub volumes: Vec<VolumeSpec>,
+    /// Containers that stop, and data that the files do not mount.
+    pub destructive: Vec<String>,
+}
+
+/// Plans an adoption, or says why it is refused.
+pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, String> {
+    let inventory = inventory(world, request.view)?;
+    let (host, name) = (&request.view.host, request.compose_project);
+    let containers: Vec<_> = inventory.of_project(name).collect();
+    let labelled = containers.iter().map(|(_, it)| it.directory.as_str()).find(|it| !it.is_empty());
+    let originals = containers.iter().map(|(container, compose)| original(request, container, compose));
+    let originals = originals.collect::<Result<Vec<_>, _>>()?;
+    let running: Vec<&str> = originals.iter().filter(|it| it.running).map(|it| it.name.as_str()).collect();
+    let stops =
+        format!("stops {} on {}; if the deployment fails, they run again", running.join(", "), host.name);
+    let mut adopted = Adopted {
+        destructive: Vec::from_iter((!running.is_empty()).then_some(stops)),
+        volumes: Vec::new(),
+        adoption: Adoption {
+            host_id: host.id.clone(),
+            compose_project: name.to_owned(),
+            directory: request.directory.or(labelled).unwrap_or_default().to_owned(),
+            paths: BTreeMap::new(),
+            pending: Some(Takeover { id: request.id.clone(), stop: true, containers: originals }),
+        },
+    };
+    for (container, compose) in &containers {
+        let Some(spec) = request.services.get(compose.service.as_str()) else { continue };
+        for old in &container.mounts {
+            adopted.take_mount(spec, (container, compose), old)?;
+        }
+    }
+    request.services.values().for_each(|spec| adopted.take_unmounted_volumes(spec, inventory));
+    if containers.is_empty() && adopted.volumes.is_empty() && request.directory.is_none() {
+        return Err(format!(
+            "{0} has no Docker Compose project {name}; see muster hosts show {0}, or pass --directory if it has no containers",
+            host.name
+        ));
+    }
+    request.services.values().try_for_each(|spec| adopted.take_unmounted_paths(spec))?;
+    adopted.skip_known(world)?;
+    Ok(adopted)
+}
+
+fn inventory<'a>(world: &ProjectWorld, view: &'a HostView) -> Result<&'a Inventory, String> {
+    let (host, project) = (&view.host.name, &world.project.name);
+    if let Some(why) = view.presence.blindness(host, view.engine_down) {
+        return Err(why);
+    }
+    if super::takeover(world).is_some() {
+        return Err(format!(
+            "an adoption of {project} is in progress; see muster deployments list --project {project}"
+        ));
+    }
+    if world.deployment.is_some() || world.containers().next().is_some() {
+        return Err(format!(
+            "Muster already runs a project {project}; remove it, or adopt under another name with --project"
+        ));
+    }
+    let permits = view.host.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true));
+    match &view.inventory {
+        None => Err(format!(
+            "{host} has not reported its containers; upgrade its agent with muster hosts upgrade"
+        )),
+        Some(inventory) if inventory.truncated => {
+            Err(format!("{host} has too many containers or volumes to report; prune unused ones"))
+        }
+        Some(_) if view.host.adopting => Err(format!(
+            "{host} stops no containers after a server restore; run muster hosts set {host} --adopting=false"
+        )),
+        Some(_) if !permits => Err(format!(
+            "adoption stops containers and uses directories on {host}, which needs host access; run on that host: \
+             sudo muster agent host-access allow (it takes effect within 30 s)"
+        )),
+        Some(inventory) => Ok(inventory),
+    }
+}
+
+fn original(
+    request: &Request<'_>,
+    container: &ForeignContainer,
+    compose: &ComposeService,
+) -> Result<Original, String> {
+    let (name, service) = (&container.name, &compose.service);
+    if container.running && !request.services.contains_key(service.as_str()) {
+        return Err(format!(
+            "container {name} runs the service {service}, which these files do not define; add its --file or --profile, or stop it"
+        ));
+    }
+    if compose.restart.is_empty() {
+        return Err(format!("the restart policy of container {name} is unknown; try again shortly"));
+    }
+    Ok(Original {
+        id: container.id.clone(),
+        name: name.clone(),
+        running: container.running,
+        restart: compose.restart.clone(),
+        stage: stage(&request.services, service, &mut BTreeMap::new()),
+    })
+}
+
+/// The loader has refused dependency cycles.
+fn stage<'a>(
+    services: &BTreeMap<&str, &'a ServiceSpec>,
+    name: &'a str,
+    known: &mut BTreeMap<&'a str, u32>,
+) -> u32 {
+    if let Some(stage) = known.get(name) {
+        return *stage;
+    }
+    let dependencies = services.get(name).into_iter().flat_map(|it| &it.depends_on);
+    let depth = dependencies.map(|it| stage(services, &it.service, known) + 1).max().unwrap_or(0);
+    known.insert(name, depth);
+    depth
+}
+
+impl Adopted {
+    /// What a container really mounts decides, whatever Compose's naming rules were when it was created.
+    fn take_mount(
+        &mut self,
+        spec: &ServiceSpec,
+        (container, compose): (&ForeignContainer, &ComposeService),
+        old: &StorageMount,
+    ) -> Result<(), String> {
+        let new = spec.container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&old.target));
+        let subpath = new.and_then(Mount::bind_subpath);
+        let same = match (new.map(|it| &it.source), &old.storage.volume, subpath) {
+            (_, None, Some(subpath)) => {
+                *self.adoption.paths.entry(subpath.to_owned()).or_insert_with(|| old.storage.path.clone())
+                    == old.storage.path
+            }
+            (Some(MountSource::Volume { volume, .. }), Some(name), None) => {
+                spec.shared.volume(volume).is_some_and(|declared| self.take_volume(declared, name))
+            }
+            (Some(MountSource::HostPath { path, .. }), _, _) => Storage::host_path(path) == old.storage,
+            (None, Some(name), _) if is_sha256(name) => {
+                self.volumes.push(VolumeSpec {
+                    name: format!("{}-{}:{}", compose.service, compose.number, old.target),
+                    engine_name: Some((VolumeOrigin::Anonymous, name.clone())),
+                    ..VolumeSpec::default()
+                });
+                true
+            }
+            _ => false,
+        };
+        if same || old.read_only || !old.storage.holds_data() {
+            return Ok(());
+        }
+        let mounts = format!("{} mounts {} at {}", container.name, old.storage, old.target);
+        // A volume that binds a relative path is a bind mount here, and a volume to the engine.
+        if new.is_some() && (subpath.is_none() || old.storage.volume.is_none()) {
+            return Err(format!(
+                "{mounts}, but the files mount something else there; use the files and variables that it runs with"
+            ));
+        }
+        self.destructive.push(format!("{mounts}, which is kept but not used"));
+        Ok(())
+    }
+
+    /// Whether the declared volume can be this Docker volume.
+    fn take_volume(&mut self, declared: &VolumeSpec, name: &str) -> bool {
+        if self.volumes.iter().all(|it| it.name != declared.name) {
+            let engine_name = declared.engine_name.clone().or(Some((VolumeOrigin::Named, name.to_owned())));
+            self.volumes.push(VolumeSpec { engine_name, ..declared.clone() });
+        }
+        self.volumes
+            .iter()
+            .any(|it| it.name == declared.name && it.engine_name.as_ref().is_some_and(|(_, its)| its == name))
+    }
+
+    fn take_unmounted_paths(&mut self, spec: &ServiceSpec) -> Result<(), String> {
+        for subpath in spec.container.mounts.iter().filter_map(Mount::bind_subpath) {
+            let path = self.adoption.host_path(subpath).or_else(|| self.adoption.in_directory(subpath)).ok_or_else(|| {
+                format!("no container shows where {} is; pass the project's absolute path on the host with --directory", bind::relative_path(subpath))
+            })?;
+            self.adoption.paths.insert(subpath.to_owned(), path);
+        }
+        Ok(())
+    }
+
+    /// What no container mounts, as after `docker compose down`, is found by Compose's naming rules.
+    fn take_unmounted_volumes(&mut self, spec: &ServiceSpec, inventory: &Inventory) {
+        for declared in spec.shared.volumes.iter().filter(|it| !bind::is_bind_volume(&it.name)) {
+            let default = || format!("{}_{}", self.adoption.compose_project, declared.name);
+            let name = declared.engine_name.clone().map_or_else(default, |(_, name)| name);
+            if inventory.volumes.contains(&name) {
+                self.take_volume(declared, &name);
+            }
+        }
+    }
+
+    /// A project that was removed keeps its volumes. One with other data under the same key must not be replaced.
+    fn skip_known(&mut self, world: &ProjectWorld) -> Result<(), String> {
+        for place in &world.volumes {
+            let Some(at) = self.volumes.iter().position(|it| it.name == place.spec.name) else { continue };
+            let name = self.volumes.remove(at).engine_name.map(|(_, name)| name);
+            if place.doomed
+                || place.host_id != self.adoption.host_id
+                || name != Some(engine_volume_name(world, place))
+            {
+                let project = &world.project.name;
+                return Err(format!(
+                    "project {project} still has a volume {} from an earlier deployment; delete it with muster projects rm {project} \
+                     --volumes, or adopt under another name with --project",
+                    place.spec.name
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,291 @@
+//! What a deployment would do to data, for its plan: volumes that start empty, data that is left behind, and other
+//! containers that write to the same volumes.
+
+use std::collections::BTreeSet;
+
+use host_proto::inventory::{Storage, same_image};
+use model::hosting::{ProjectWorld, Release, Service};
+use model::service::{Mount, MountSource, VolumeOrigin, bind};
+
+use super::{Written, existing, holders, writes, written};
+use crate::left::{self, Left};
+use crate::world::HostView;
+
+/// A service that a deployment changes.
+#[derive(Debug, Clone)]
+pub struct Proposed<'a> {
+    /// The service.
+    pub service: &'a Service,
+    /// Its next release; `None` if it is removed.
+    pub release: Option<&'a Release>,
+    /// The hosts on which it starts containers.
+    pub hosts: Vec<&'a HostView>,
+}
+
+/// Lines for the plan.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// What leaves a service without data that its user may expect.
+    pub destructive: Vec<String>,
+    /// What is allowed but worth knowing.
+    pub warnings: Vec<String>,
+    /// Why the deployment must not start.
+    pub refusals: Vec<String>,
+}
+
+struct Review<'a> {
+    world: &'a ProjectWorld,
+    proposed: &'a [Proposed<'a>],
+    hosts: &'a [HostView],
+    findings: Findings,
+}
+
+/// Reviews a deployment. `neighbours` are the projects on the hosts that it starts containers on.
+pub fn review(
+    world: &ProjectWorld,
+    proposed: &[Proposed<'_>],
+    hosts: &[HostView],
+    neighbours: &[ProjectWorld],
+) -> Findings {
+    let mut review = Review { world, proposed, hosts, findings: Findings::default() };
+    review.compose_projects();
+    for one in proposed {
+        let Some(release) = one.release else { continue };
+        review.empty_volumes(one, release);
+        for view in &one.hosts {
+            review.moved_paths(one.service, release, view);
+            review.other_writers(one.service, release, view, neighbours);
+        }
+    }
+    review.anonymous_volumes();
+    review.findings.warnings.dedup();
+    review.findings
+}
+
+/// How a Compose file names the source of a mount.
+fn source(mount: &Mount) -> String {
+    match (&mount.source, mount.bind_subpath()) {
+        (_, Some(subpath)) => bind::relative_path(subpath),
+        (MountSource::Volume { volume: name, .. } | MountSource::HostPath { path: name, .. }, _) => {
+            name.clone()
+        }
+        _ => mount.target.clone(),
+    }
+}
+
+impl<'a> Review<'a> {
+    fn current(&self, service: &Service) -> Option<&'a Release> {
+        self.world.releases.get(service.current.as_ref()?)
+    }
+
+    /// What a service writes today and none will afterwards.
+    fn abandoned(&self, service: &Service) -> Vec<String> {
+        let next = |other: &Service| match self.proposed.iter().find(|it| it.service.id == other.id) {
+            Some(proposed) => proposed.release,
+            None => self.current(other),
+        };
+        let services = || self.world.services.iter().chain(self.proposed.iter().map(|it| it.service));
+        let now = self.current(service).map(|it| written(self.world, it, None)).unwrap_or_default();
+        let unused =
+            now.iter().filter(|it| !services().any(|other| writes(self.world, next(other), &it.storage)));
+        unused.map(|it| format!("`{}`", source(it.mount))).collect()
+    }
+
+    fn empty_volumes(&mut self, one: &Proposed<'_>, release: &Release) {
+        let name = &one.service.name;
+        let mut kept = self.abandoned(one.service);
+        if one.service.current.is_none() {
+            let removed = self.proposed.iter().filter(|it| it.release.is_none());
+            kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
+        }
+        let verb = if kept.len() == 1 { "is" } else { "are" };
+        let is_kept =
+            if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
+        let mut lines = Vec::new();
+        for mount in written(self.world, release, None).iter().map(|it| it.mount) {
+            let Some(why) = one.hosts.first().and_then(|view| self.starts_empty(name, release, mount, view))
+            else {
+                continue;
+            };
+            let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
+            lines.push(format!("{name} (`{}`) starts on a new, empty {noun}{is_kept}{why}", source(mount)));
+        }
+        if lines.is_empty() && !kept.is_empty() {
+            lines.push(format!("{name} does not use {}, which {verb} kept", kept.join(", ")));
+        }
+        lines.dedup();
+        self.findings.destructive.append(&mut lines);
+    }
+
+    /// If a mount starts empty: what data of that name exists elsewhere, and why it is not used.
+    fn starts_empty(
+        &mut self,
+        service: &str,
+        release: &Release,
+        mount: &Mount,
+        view: &HostView,
+    ) -> Option<String> {
+        let MountSource::Volume { volume, .. } = &mount.source else { return None };
+        let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
+        let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.doomed);
+        if let Some(path) = mount.bind_subpath() {
+            let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
+            let used = places.any(|it| {
+                it.spec.claims.is_empty() || it.spec.claims.iter().any(|(_, its)| bind::overlaps(its, path))
+            });
+            let restored = matches!(left::left(world, volume, self.hosts), Left::There(..));
+            return (!uploaded && !used && !restored).then(String::new);
+        }
+        if !left::made_by(world, release).any(|it| it == volume)
+            || !matches!(left::left(world, volume, self.hosts), Left::Nothing)
+        {
+            return None;
+        }
+        let Some((origin, name)) = &spec.engine_name else {
+            let compose = world.adoption.as_ref().map_or(&world.project.name, |it| &it.compose_project);
+            let name = format!("{compose}_{volume}");
+            let holder = self
+                .hosts
+                .iter()
+                .find(|it| it.inventory.as_ref().is_some_and(|it| it.volumes.contains(&name)));
+            return Some(
+                holder.map(|it| format!("; it does not use {name} on {}", it.host.name)).unwrap_or_default(),
+            );
+        };
+        if existing(world, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
+            self.findings
+                .warnings
+                .push(format!("{service}: uses the existing volume {name} on {}", view.host.name));
+            return None;
+        }
+        let excluded = holders(world, release, volume, self.hosts).first().map(|it| &it.host.name);
+        let unknown = || self.hosts.iter().find(|it| it.inventory.is_none()).map(|it| &it.host.name);
+        let why = match (excluded, unknown()) {
+            (Some(host), _) => {
+                format!("; {name} on {host} is not used, because the placement excludes that host")
+            }
+            (None, Some(host)) => {
+                format!(", unless {name} exists where it runs; {host} has not reported its volumes")
+            }
+            (None, None) => String::new(),
+        };
+        (*origin != VolumeOrigin::External).then_some(why)
+    }
+
+    /// A host path does not follow its service to another host.
+    fn moved_paths(&mut self, service: &Service, release: &Release, view: &HostView) {
+        let world = self.world;
+        for Written { storage, .. } in
+            written(world, release, None).iter().filter(|it| it.storage.volume.is_none())
+        {
+            let users = world.replicas.iter().filter(|it| writes(world, world.release_of(it), storage));
+            let hosts: BTreeSet<_> = users.map(|it| &it.host_id).collect();
+            let before = self.hosts.iter().find(|it| hosts.contains(&it.host.id));
+            if let Some(before) = before.filter(|_| !hosts.contains(&view.host.id)) {
+                let (name, here, there) = (&service.name, &view.host.name, &before.host.name);
+                self.findings
+                    .destructive
+                    .push(format!("{name} starts on {here}, without the data in {storage} on {there}"));
+            }
+        }
+    }
+
+    /// Anonymous volumes belong to a service name, so a renamed service does not get them.
+    fn anonymous_volumes(&mut self) {
+        let added = self.proposed.iter().filter(|it| it.release.is_some() && it.service.current.is_none());
+        let added: Vec<&str> = added.map(|it| it.service.name.as_str()).collect();
+        for removed in self.proposed.iter().filter(|it| it.release.is_none() && !added.is_empty()) {
+            let reports = self.world.replicas_of(&removed.service.id).flat_map(|it| &it.report);
+            let targets: BTreeSet<&String> = reports.flat_map(|it| it.anonymous_volumes.keys()).collect();
+            self.findings.destructive.extend(targets.into_iter().map(|target| {
+                let (name, added) = (&removed.service.name, added.join(", "));
+                format!("the anonymous volume of {name} at {target} is kept, but not passed on: {added} would start on a new, empty volume")
+            }));
+        }
+    }
+
+    /// A Compose project of the same name is probably the one that the user wants to move.
+    fn compose_projects(&mut self) {
+        let (world, project) = (self.world, &self.world.project.name);
+        if world.adoption.is_some() || world.services.iter().any(|it| it.current.is_some()) {
+            return;
+        }
+        for view in self.hosts {
+            let Some(inventory) = &view.inventory else { continue };
+            let mounts = inventory.of_project(project).flat_map(|(it, _)| &it.mounts);
+            let mounts =
+                mounts.filter(|it| !it.read_only && it.storage.holds_data()).map(|it| it.storage.clone());
+            let volumes = world.project.volumes.iter().map(|it| format!("{project}_{}", it.name));
+            let volumes =
+                volumes.filter(|it| inventory.volumes.contains(it)).map(|it| Storage::volume(&it, None));
+            let mut data: BTreeSet<Storage> = mounts.chain(volumes).collect();
+            data.retain(|storage| !self.proposed.iter().any(|it| writes(world, it.release, storage)));
+            if !data.is_empty() {
+                let (host, data) =
+                    (&view.host.name, data.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+                self.findings.destructive.push(format!(
+                    "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); \
+                     to take it over, run: muster adopt {host} {project}"
+                ));
+            }
+        }
+    }
+
+    /// The host would hold the container back. Saying so now spares the running release.
+    fn other_writers(
+        &mut self,
+        service: &Service,
+        release: &Release,
+        view: &HostView,
+        neighbours: &[ProjectWorld],
+    ) {
+        let (world, host, name) = (self.world, &view.host, &service.name);
+        let image = release.spec.container.image.to_string();
+        let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
+        let foreign = view.inventory.iter().flat_map(|it| &it.containers);
+        let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
+        for Written { storage, open, .. } in written(world, release, Some(&host.id)) {
+            let mut others = Vec::new();
+            for other in foreign.clone().filter(|it| it.writes(&storage, &world.project.name, &image)) {
+                let adopt = other
+                    .compose
+                    .as_ref()
+                    .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
+                others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
+            }
+            for project in neighbours.iter().filter(|it| it.project.id != world.project.id) {
+                for replica in project
+                    .replicas
+                    .iter()
+                    .filter(|it| it.host_id == host.id && it.stays() && !project.is_completed(it))
+                {
+                    let Some((service, its)) = project.service_of(replica).zip(project.release_of(replica))
+                    else {
+                        continue;
+                    };
+                    let related = same_image(&image, &its.spec.container.image.to_string());
+                    let theirs = written(project, its, Some(&host.id))
+                        .into_iter()
+                        .find(|it| storage.conflicts(&it.storage, related));
+                    let who = format!("service {}/{}", project.project.name, service.name);
+                    others.extend(theirs.map(|it| (who, open || it.open, String::new())));
+                }
+            }
+            others.dedup();
+            for (who, on_purpose, adopt) in others {
+                let text = format!("{name}: {storage} on {} is in use by {who}", host.name);
+                let share = if storage.volume.is_some() {
+                    "declare the volume external"
+                } else {
+                    "set x-muster.share_volumes"
+                };
+                match on_purpose {
+                    true => self.findings.warnings.push(format!("{text}; both will write to it")),
+                    false => self.findings.refusals.push(format!(
+                        "{text}; stop it first{adopt}, or {share} if both are meant to write to it"
+                    )),
+                }
+            }
+        }
+    }
+}

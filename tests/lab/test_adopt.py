@@ -1,0 +1,127 @@
+"""A stack that Docker Compose started is adopted, renamed, updated and rolled back without losing an acknowledged write."""
+
+import itertools
+import shutil
+
+import debian_images
+from cluster import Cluster
+from grounds import ENGINES
+from muster import binary
+from witness import Poller
+from world import check, equal, starts_first, wait_for
+
+STACK = """
+services:
+  app:
+    image: lab/app:v1
+    restart: always
+    stop_grace_period: 1s
+    ports: ["8080:80"]
+    environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: secret, PGCONNECT_TIMEOUT: "2"}
+    volumes: [./data:/data, ./cgi:/www/cgi-bin:ro]
+    healthcheck: {test: "true", interval: 1s}
+    depends_on:
+      db: {condition: service_healthy}
+  db:
+    image: lab/postgres:15
+    restart: always
+    environment: {POSTGRES_PASSWORD: secret, REVISION: "1"}
+    volumes: [pg:/var/lib/postgresql/data]
+    healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, retries: 90}
+volumes:
+  pg:
+"""
+WRITE = """#!/bin/sh -e
+psql -qc "CREATE TABLE IF NOT EXISTS notes (id int); INSERT INTO notes VALUES ($QUERY_STRING)" >/dev/null 2>&1
+echo "$QUERY_STRING" >>/data/notes
+printf 'content-type: text/plain\\r\\n\\r\\nwritten %s' "$QUERY_STRING"
+"""
+DIRECTORY = "/var/srv/wiki"
+
+
+class Writer(Poller):
+    """Writes a new row with every request."""
+
+    numbers = itertools.count()
+    path = property(lambda self: f"/cgi-bin/write?{next(self.numbers)}", lambda self, _: None)
+
+    def acknowledged(self):
+        return {text.split()[1] for text in self.texts() if text.startswith("written ")}
+
+    def until_writing(self):
+        before = len(self.acknowledged())
+        wait_for("more acknowledged writes", lambda: len(self.acknowledged()) >= before + 3, 90)
+
+
+def compose_up(cluster, host):
+    directory = host.path(DIRECTORY)
+    (directory / "cgi").mkdir(parents=True)
+    (directory / "compose.yaml").write_text(STACK)
+    (directory / "cgi/write").write_text(WRITE)
+    (directory / "cgi/write").chmod(0o755)
+    api = {"DOCKER_API_VERSION": "1.41"}
+    host.run("env", "-C", DIRECTORY, shutil.which("docker-compose"), "up", "--detach", "--wait", env=api, seconds=180)
+    wait_for("the host to report the project", lambda: "2/2" in cluster.plane.must("hosts", "show", host.name), 60)
+
+
+def originals(host):
+    """Whether each Compose container runs, and its restart policy."""
+    found = [host.engine.inspect(f"wiki-{name}-1") for name in ("app", "db")]
+    return {(it["State"]["Running"], it["HostConfig"]["RestartPolicy"]["Name"]) for it in found}
+
+
+@starts_first
+def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_constant_writer(world):
+    cluster = Cluster(world, 2, ENGINES[-1])
+    plane, host = cluster.plane, cluster.hosts[1]
+    debian_images.unpack_postgresql()
+    cluster.lab.load(debian_images.archive(), [host])
+    host.run(str(binary()), "agent", "host-access", "allow")
+    compose_up(cluster, host)
+    writer = Writer(world, cluster.lab.wire.path, host.ip, 8080, pause=0.2)
+    writer.until_writing()
+
+    def run(*argv, text=STACK):
+        code, out, err = plane.tool(*argv, "-f", plane.files("wiki", text, None), seconds=240)
+        return code, out + err
+
+    def succeeds(*argv, text=STACK):
+        code, said = run(*argv, "--yes", text=text)
+        check(code == 0, said)
+        writer.until_writing()
+        return said
+
+    code, said = run("diff")
+    check("volume wiki_pg" in said and "muster adopt h2 wiki" in said, said)
+    code, said = run("deploy", "--yes", text=STACK.replace("  pg:\n", "  pg: {name: wiki_pg}\n"))
+    check(code != 0 and "volume wiki_pg on h2 is in use by container wiki-db-1" in said, said)
+    wait_for("host access", lambda: run("adopt", "h2", "wiki", "--dry-run")[0] == 0, 90, pause=1)
+
+    broken = STACK.replace("image: lab/app:v1", "image: lab/app:v1\n    command: /bin/false")
+    code, said = run("adopt", "h2", "wiki", "--yes", text=broken)
+    check(code == 1 and "the Compose containers are running again" in said, said)
+    equal(originals(host), {(True, "always")}, "the originals after a failed adoption")
+    writer.until_writing()
+
+    # A local ./data must never replace the adopted one, however large it is.
+    (world.folder / "wiki/data").mkdir()
+    with (world.folder / "wiki/data/notes").open("wb") as large:
+        large.truncate(300 << 20)
+    succeeds("adopt", "h2", "wiki")
+    equal(originals(host), {(False, "no")}, "the originals after the adoption")
+    check("nothing to do" in succeeds("deploy"), "the same files were deployed again")
+
+    renamed = STACK.replace(" db:", " postgres:").replace("PGHOST: db", "PGHOST: postgres").replace("  app:", "  web:")
+    succeeds("deploy", text=renamed)
+    succeeds("deploy", text=renamed.replace('REVISION: "1"', 'REVISION: "2"'))
+    plane.must("services", "rollback", "wiki/postgres", "--yes")
+    writer.until_writing()
+
+    writer.stop()
+    rows = cluster.inside("wiki", "web", "psql", "-Atc", "SELECT id FROM notes").split()
+    equal(writer.acknowledged() - set(rows), set(), "acknowledged rows that are lost")
+    equal(writer.acknowledged() - set(host.path(f"{DIRECTORY}/data/notes").read_text().split()), set(), "lines that are lost")
+    equal(cluster.host_of("wiki", "postgres"), host, "the database's host")
+    _, events = host.run("docker", "events", "--since", "1", "--until", "0s", "--filter", "type=container", "--filter", "image=lab/postgres:15",
+                         "--filter", "event=start", "--filter", "event=die", "--format", "{{.Action}}")
+    check(events.split() and "start start" not in " ".join(events.split()), f"two databases ran at once: {events.split()}")
