@@ -9,7 +9,7 @@ import time
 import projects
 from cluster import Cluster
 from plane import AGENT
-from world import check, equal, full_only, wait_for
+from world import check, equal, full_only, stays, wait_for
 
 SCALED = ("--host-offline-after", "15s", "--failover-after", "2s")
 IDLE = """    image: lab/busybox:1
@@ -77,6 +77,33 @@ def test_off_2_off_3_h21_a_dead_host_fails_over_is_fenced_and_returns_without_du
     equal(layout(cluster), {"web": ["h2", "h2"], "cron": ["h2"], "db": ["h2"]}, "after the return")
     read = ("docker", "run", "--rm", "--network=none", "-v", f"{volume}:/data", "lab/busybox:1", "cat", "/data/row")
     equal(h1.run(*read)[1], "kept\n", "the data on the fenced host")
+
+
+@full_only
+def test_a_fenced_singleton_that_waits_for_the_server_does_not_start_when_its_host_boots_alone(world):
+    cluster = Cluster(world, hosts=2, flags=SCALED)
+    plane, (h1, h2) = cluster.plane, cluster.hosts
+    plane.deployed("app", APP.replace("singleton: true", "singleton: true, wait_for_server: true"))
+    until(cluster, web=["h1", "h2"], cron=["h1"], db=["h1"])
+    h1.kill()
+    wait_for("the fence", lambda: plane.tool("hosts", "fence", "h1", "--yes")[0] == 0, 90, pause=1)
+    until(cluster, web=["h2", "h2"], cron=["h2"], db=[])
+    plane.stop()
+    h1.boot()
+    wait_for("the agent to hold the singleton", lambda: layout(cluster)["cron"] != ["h2"] or "waiting for the server" in h1.run("muster", "agent", "status")[1], 90)
+    until(cluster, web=["h1", "h2", "h2"], cron=["h2"], db=["h1"])
+    h1.run("systemctl", "restart", "docker", AGENT)
+    stays("one copy", lambda: layout(cluster)["cron"] == ["h2"], 5)
+
+    # Without the server, the live copy survives a crash but not a reboot.
+    state = cluster.one("app", "cron")[1]["State"]
+    h2.run("kill", "-9", str(state["Pid"]))
+    wait_for("a restart", lambda: layout(cluster)["cron"] and cluster.one("app", "cron")[1]["State"]["StartedAt"] != state["StartedAt"], 60)
+    h2.reboot()
+    until(cluster, web=["h1", "h2", "h2"], cron=[], db=["h1"])
+    plane.start()
+    until(cluster, web=["h2", "h2"], cron=["h2"], db=["h1"])
+    wait_for("the replica's state", lambda: states(cluster, "cron") == ["running"], 60)
 
 
 def test_req_7_a_drain_moves_what_can_move_and_stops_the_rest_on_request(world):

@@ -42,6 +42,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         private_ips: private,
         virtualization: virtualization(),
         ingress: true,
+        wait_for_server: true,
     }
 }
 

@@ -2,6 +2,7 @@
 //! against their hash. Secrets lie in memory only. What is in these directories and is none of our files is left alone.
 
 mod memory;
+pub(crate) mod start_gate;
 
 pub use memory::release;
 

@@ -39,6 +39,13 @@ impl Hands {
 
     /// Does a step, action by action, up to the first that fails. `desired` is the state that the plan was made from.
     pub async fn carry_out(&self, step: &Step, desired: &Arc<DesiredState>) -> Result<(), Trouble> {
+        let starts = |it: &Action| matches!(it, Action::CreateContainer { .. } | Action::Start { .. });
+        let mut gated = desired.replicas.iter().filter(|it| it.wait_for_server);
+        if let Some(spec) = gated.find(|it| it.replica_id.as_str() == step.item.id())
+            && step.actions.iter().any(starts)
+        {
+            self.files.open_start_gate(spec)?;
+        }
         for action in &step.actions {
             match action {
                 Action::WriteFile { .. } | Action::RemoveFile { .. } => {

@@ -135,6 +135,9 @@ pub struct ContainerSpec {
     /// What happens when it exits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart: Restart,
+    /// Whether a host that has booted starts it only after the server has confirmed it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_server: bool,
     /// How it is stopped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stop: Stop,
@@ -256,6 +259,7 @@ impl ContainerSpec {
             resources: Resources::default(),
             ulimits: BTreeMap::new(),
             restart: Restart::default(),
+            wait_for_server: false,
             stop: Stop::default(),
             logging: Logging::default(),
             security: Security::default(),

@@ -215,6 +215,22 @@ fn r85_a_fenced_replica_does_not_start_even_from_the_cache() {
 }
 
 #[test]
+fn a_replica_that_waits_for_the_server_is_neither_started_nor_created_from_the_cache() {
+    let mut world = World::settled(state(2));
+    world.container("rep_1").state = ContainerState::Exited;
+    world.containers().retain(|one| one.replica_id.as_str() != "rep_2");
+    world.desired.replicas.iter_mut().for_each(|spec| spec.wait_for_server = true);
+    assert_eq!(world.plan().steps.len(), 2);
+    world.fresh = false;
+    check(
+        &world,
+        "deferred:
+           ! shop/web-1: waiting for the server to confirm that it still belongs here
+           ! shop/web-2: waiting for the server to confirm that it still belongs here",
+    );
+}
+
+#[test]
 fn a_replica_waits_until_what_it_depends_on_is_ready_the_first_time_only() {
     let mut world = World::new(state(2));
     world.spec(2).depends_on = vec!["rep_1".parse().unwrap(), "rep_elsewhere".parse().unwrap()];

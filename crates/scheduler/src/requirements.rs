@@ -12,7 +12,8 @@ pub(crate) fn unmet(world: &ProjectWorld, release: &Release, view: &HostView) ->
     let spec = &release.spec;
     let permits = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
     let unroutable = !spec.domains.is_empty() && !view.host.facts.ingress;
-    if unroutable || (permits.is_none() && needs_newer_agent(spec, view)) {
+    let ungated = spec.container.wait_for_server && !view.host.facts.wait_for_server;
+    if unroutable || ungated || (permits.is_none() && needs_newer_agent(spec, view)) {
         return Some(Refusal::AgentOutdated);
     }
     let mut needs = spec.needed_host_access();

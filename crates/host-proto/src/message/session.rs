@@ -132,6 +132,9 @@ pub struct Facts {
     /// Whether the agent can be an ingress host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
+    /// Whether the agent honours a replica's `wait_for_server`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_server: bool,
 }
 
 /// A file system.

@@ -24,6 +24,7 @@ impl Trim for Facts {
             private_ips,
             virtualization,
             ingress: _,
+            wait_for_server: _,
         } = self;
         [kernel, arch, virtualization].into_iter().for_each(|text| line(text, WORD));
         [hostname, os_release].into_iter().for_each(|text| line(text, NAME));

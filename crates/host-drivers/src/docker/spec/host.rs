@@ -25,6 +25,7 @@ pub(super) fn config(
         .mounts
         .iter()
         .map(|one| mount(options, desired, one, host_access))
+        .chain(crate::files::start_gate::mount(&options.files, spec).map(Ok))
         .collect::<Result<Vec<_>, _>>()?;
     let security = &spec.security;
     let names = Names::of(desired, spec, networks);

@@ -132,7 +132,8 @@ pub(super) async fn fence(args: &HostsFence, global: &Global) -> Result<(), Fail
     let rows = there.items.iter().map(|it| vec![label(it), or_dash(it.reason.as_deref())]);
     let plan = format!(
         "Declare host {name} dead, cordon it, and start its replicas elsewhere.\n{data}\n\
-         Make sure that it is powered off: otherwise its singletons run twice until it reconnects.\n\n{}",
+         Make sure that it is powered off: otherwise its singletons run twice until it reconnects.\n\
+         So they do if it boots again, unless they set x-muster.wait_for_server.\n\n{}",
         output::table(&["replica", "stranded because"], rows)
     );
     if agree(args.consent, &plan)? {
