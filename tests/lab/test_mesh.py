@@ -10,7 +10,7 @@ from machines import Host
 from muster import binary, released_binary
 from plane import AGENT, join
 from underlay import Capture, Nat, use_wireguard_go
-from world import World, check, equal, full_only, wait_for
+from world import World, check, equal, full_only, stays, wait_for
 
 SERVE = "mkdir -p /data; cd /data; test -s id || cat /proc/sys/kernel/random/uuid >id; seq 50000 >large; exec httpd -f"
 
@@ -112,6 +112,55 @@ def test_mesh_traffic_is_never_plain_text_and_interoperates_with_wireguard_go(wo
     with sockets.make(one.netns, socket.SOCK_DGRAM)[0] as control:
         wait_for("plain text in the capture", lambda: control.sendto(b"control", (two.ip, 9)) and capture.has(b"control"), 20)
     equal([it for it in (data.strip().encode(), b"GET /id", b"\n49999\n", b"confidential") if capture.has(it)], [], "plain text")
+
+
+@full_only
+def test_a_refused_clone_leaves_the_mesh_and_the_real_host_keeps_its_tunnel(world: World) -> None:
+    cluster = Cluster(world, 3, joined=False)
+    real, peer, clone = cluster.hosts
+    for host in (real, peer):
+        join(cluster.plane, host)
+    deploy(cluster, "shop", web=service("h1"), db=service("h2"))
+    data = reaches(cluster, "shop/web", "shop/db")
+    [db] = addresses(cluster, "shop/db")
+    disk = world.folder / "disk.tar"
+    real.run("sh", "-c", f"cd /; tar -cf {disk} etc/5050 etc/machine-id var/lib/5050/state.cache usr/local/bin/muster $(find etc/systemd/system -name 'muster-*')")
+    clone.run("tar", "-xf", disk, "-C", "/")
+    del cluster.hosts[2]
+
+    def real_host_has_the_tunnel() -> bool:
+        equal(clone.run("curl", "-s", "--max-time", "1", f"http://{db}/id", check=False)[1], "", "what the clone reads")
+        return fetch(cluster, "shop/web", "db/id") == data
+
+    def is_refused() -> None:
+        wait_for("the refusal", lambda: "duplicate_host" in clone.run("muster", "agent", "status")[1], 90, pause=0.3)
+        wait_for("the real host's tunnel", real_host_has_the_tunnel, 90, pause=0.3)
+        stays("the real host's tunnel", real_host_has_the_tunnel, 20)
+        wait_for("the endpoint", lambda: link(cluster, "h2", "h1", "up")["endpoint"] == f"{real.ip}:5050", 90, pause=0.3)
+        check(f"h1: a clone at {clone.ip} was refused" in cluster.plane.must("mesh", "status"), "the status names the cause")
+
+    clone.reboot()
+    is_refused()
+    cluster.plane.stop()
+    clone.reboot()
+    wait_for("the clone's netd", lambda: "left the mesh" in clone.log("muster-netd"), 60)
+    stays("the real host's tunnel without the server", real_host_has_the_tunnel, 10)
+
+    # A clone of an old snapshot has a token that has expired since.
+    clone.run("sh", "-c", f"systemctl stop {AGENT}; rm /var/lib/5050/refused")
+    identity = json.loads(clone.run("cat", "/etc/5050/agent.json")[1])
+    identity["joined"]["host_token"] += "x"
+    clone.run("sh", "-c", "cat >/etc/5050/agent.json", text=json.dumps(identity))
+    cluster.plane.start()
+    wait_for("the real host", lambda: cluster.plane.host("h1")["in_sync"], 90, pause=0.3)
+    clone.start_unit(AGENT)
+    is_refused()
+
+    # A host that is admitted again returns to the mesh.
+    real.run("touch", "/var/lib/5050/refused")
+    wait_for("the host to leave", lambda: fetch(cluster, "shop/web", "db/id") is None, 60)
+    real.run("systemctl", "restart", AGENT)
+    reaches(cluster, "shop/web", "shop/db")
 
 
 def test_h5_h39_mesh_reaches_hosts_behind_nat_and_explains_a_dead_link(world: World) -> None:

@@ -80,7 +80,7 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     netd::serve(
         netd::Options {
-            mesh: identity.mesh(&joined),
+            mesh: identity.mesh(&joined, options.refused_marker()),
             access_log: Some(options.data_dir.join("access.log")),
             ..netd::Options::new(socket, config)
         },

@@ -184,9 +184,17 @@ impl Identity {
     }
 
     /// The key and address for netd's WireGuard interface.
-    pub(crate) fn mesh(&self, joined: &Joined) -> Option<host_drivers::mesh::Identity> {
+    pub(crate) fn mesh(
+        &self,
+        joined: &Joined,
+        refused_marker: PathBuf,
+    ) -> Option<host_drivers::mesh::Identity> {
         let std::net::IpAddr::V4(address) = joined.mesh.ip else { return None };
-        Some(host_drivers::mesh::Identity { private_key: self.wg_private_key.clone(), address })
+        Some(host_drivers::mesh::Identity {
+            private_key: self.wg_private_key.clone(),
+            address,
+            refused_marker,
+        })
     }
 
     /// What the state's copy on disk is encrypted with.

@@ -89,6 +89,8 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<Left, L
         // Names, ports and rules are for containers that are gone now.
         units::remove(&[netd, boot]).await?;
         close_net(options).await;
+        // Only now: it keeps a clone's netd out of the mesh.
+        let _ = std::fs::remove_file(options.refused_marker());
         let secrets = options.secrets();
         release(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
         for folder in [options.files(), secrets] {

@@ -199,6 +199,7 @@ impl Link {
             endpoint: self.parts.endpoint.clone(),
             tls: self.parts.tls.clone(),
             token,
+            host_id: joined.host_id.clone(),
             user_agent: crate::user_agent(),
         };
         let (orders, taken) = mpsc::unbounded_channel();
@@ -339,6 +340,9 @@ impl Link {
             Event::Offline { reason, away, retry_in } => {
                 self.parts.online.send_replace(None);
                 self.offline(&reason, away, retry_in);
+                if crate::net::mesh::must_leave(away, &reason, retry_in) {
+                    self.leave_mesh().await;
+                }
                 self.tell_worker(ToWorker::Offline).await;
             }
             Event::Error(error) => tracing::warn!(code = ?error.code, "server message: {}", error.message),
@@ -357,8 +361,25 @@ impl Link {
         }
     }
 
+    async fn leave_mesh(&self) {
+        let marker = self.parts.options.refused_marker();
+        let created = async { tokio::fs::File::create(&marker).await?.sync_all().await };
+        let text = match created.await {
+            Ok(()) => "this machine stays out of the mesh until the server admits it".to_owned(),
+            Err(error) => format!("cannot leave the mesh: {}: {error}; stop muster-netd", marker.display()),
+        };
+        self.complain(HostLogLevel::Error, &text);
+    }
+
     async fn online(&mut self, ack: &HelloAck) {
         self.said = None;
+        let marker = self.parts.options.refused_marker();
+        if marker.exists()
+            && let Err(error) = tokio::fs::remove_file(&marker).await
+        {
+            let text = format!("cannot rejoin the mesh: {}: {error}", marker.display());
+            self.complain(HostLogLevel::Error, &text);
+        }
         tracing::info!(session = %ack.session_id, "connected to {}", self.parts.endpoint);
         if let Some(skew) = clock::skew_s(&ack.time_at).filter(|skew| skew.abs() > SKEW_S) {
             self.complain(

@@ -108,6 +108,11 @@ impl Options {
         self.data_dir.join("state.cache")
     }
 
+    /// Exists while the server refuses this machine. It keeps netd out of the mesh, also after a reboot.
+    pub fn refused_marker(&self) -> PathBuf {
+        self.data_dir.join("refused")
+    }
+
     /// Which images were pulled for what (R43).
     pub fn images(&self) -> PathBuf {
         self.data_dir.join("images.json")

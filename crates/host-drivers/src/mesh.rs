@@ -9,6 +9,7 @@ mod tunnel;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use host_proto::id::HostId;
@@ -30,6 +31,8 @@ pub struct Identity {
     pub private_key: Secret,
     /// The mesh address.
     pub address: Ipv4Addr,
+    /// While this file exists, the key belongs to another machine and is not used.
+    pub refused_marker: PathBuf,
 }
 
 /// The part of a desired state that the tunnels need.
@@ -144,7 +147,10 @@ async fn converge(
         Some(tunnel) => tunnel,
         None => Tunnel::open(identity).await?,
     };
-    let status = tunnel.tick(config).await?;
+    // The routes stay, so that packets for other hosts are dropped rather than sent unencrypted.
+    let is_refused = identity.refused_marker.exists();
+    let mut status = tunnel.tick(config, if is_refused { &[] } else { &config.peers }).await?;
+    status.problems.extend(is_refused.then(|| "left the mesh: the server refused this machine".to_owned()));
     *slot = Some(tunnel);
     Ok(status)
 }

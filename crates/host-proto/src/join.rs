@@ -12,6 +12,8 @@ use crate::secret::Secret;
 pub const JOIN_PATH: &str = "/api/agent/v1/join";
 /// Where a host connects, with GET and an upgrade to WebSocket.
 pub const CONNECT_PATH: &str = "/api/agent/v1/connect";
+/// The header in which a connecting agent names its host. It grants nothing, and identifies a clone with an expired token.
+pub const HOST_ID_HEADER: &str = "muster-host-id";
 /// Where a host downloads a blob, followed by `/` and its SHA-256.
 pub const BLOBS_PATH: &str = "/api/agent/v1/blobs";
 /// The WebSocket sub-protocol.

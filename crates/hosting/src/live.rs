@@ -61,6 +61,8 @@ pub(crate) struct Entry {
     /// Somebody who says to be this host is being looked at.
     pub(crate) deciding: bool,
     pub(crate) ended: Option<Instant>,
+    /// The last machine that was refused as a copy of this host.
+    pub(crate) refused_clone: Option<(IpAddr, Instant)>,
     pub(crate) known: Known,
     /// The features in the hello of this connection, once its reports are stored.
     pub(crate) features: Option<Vec<String>>,
@@ -425,6 +427,7 @@ impl Entry {
             ended: None,
             known: Known::default(),
             features: None,
+            refused_clone: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Mesh health: what each host reports about its tunnels, with causes and fixes.
 
+pub(crate) mod clones;
 pub(crate) mod routes;
 
 use std::collections::BTreeMap;
@@ -60,6 +61,7 @@ fn host_health(
             }));
             summary(&host.id, &status, members)
         };
+    status.problems.extend(clones::problem(services, &host.id));
     let network = |it: &stored::Segment| MeshNetwork {
         name: it.name.clone(),
         subnet: it.place.subnet.to_string(),

@@ -1,12 +1,26 @@
-//! Follows the mesh health that netd measures.
+//! Follows the mesh health that netd measures, and decides when a refused agent leaves the mesh.
 
 use std::time::Duration;
 
 use host_drivers::netd;
+use host_proto::agent::Away;
 use host_proto::mesh::MeshStatus;
 use tokio::sync::watch;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
+/// A refusal with a shorter pause only says that the server is still comparing two connections.
+const LASTING: Duration = Duration::from_secs(60);
+
+/// Whether a refusal means that this machine must not use the host's WireGuard key. A bare 401 does not: a restored or
+/// misconfigured server may send it to every host at once, and peers drop a revoked host's key anyway.
+pub(crate) fn must_leave(away: Away, reason: &str, retry_in: Option<Duration>) -> bool {
+    match away {
+        Away::Removed => true,
+        Away::Duplicate => retry_in.is_none_or(|pause| pause >= LASTING),
+        Away::Unauthorized => reason.contains("duplicate_host"),
+        Away::Unsupported | Away::Unreachable | Away::Stopped => false,
+    }
+}
 
 /// The latest status; `None` while netd does not answer. The receiver is woken by changes of health, not of counters.
 pub(crate) fn watch(client: netd::Client) -> watch::Receiver<Option<MeshStatus>> {
@@ -22,4 +36,25 @@ pub(crate) fn watch(client: netd::Client) -> watch::Receiver<Option<MeshStatus>>
         }
     });
     receiver
+}
+
+#[cfg(test)]
+mod tests {
+    use host_proto::limits::REFUSED_PAUSE;
+    use host_proto::server::Refusal;
+
+    use super::*;
+
+    #[test]
+    fn a_clone_leaves_the_mesh_and_a_host_with_a_troubled_server_stays() {
+        let pause = Some(REFUSED_PAUSE);
+        assert!(must_leave(Away::Duplicate, "", pause));
+        assert!(must_leave(Away::Unauthorized, "the server returned 401: duplicate_host: …", pause));
+        assert!(must_leave(Away::Removed, "", None));
+        let busy = Refusal::busy().error.retry_after_ms.map(Duration::from_millis);
+        assert!(!must_leave(Away::Duplicate, "", busy));
+        for away in [Away::Unauthorized, Away::Unsupported, Away::Unreachable] {
+            assert!(!must_leave(away, "the server returned 401", pause));
+        }
+    }
 }

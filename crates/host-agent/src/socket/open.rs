@@ -9,7 +9,8 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use host_proto::Secret;
 use host_proto::agent::Failure;
-use host_proto::join::SUBPROTOCOL;
+use host_proto::id::HostId;
+use host_proto::join::{HOST_ID_HEADER, SUBPROTOCOL};
 use host_proto::limits::{COMPRESS_FROM, MAX_MESSAGE};
 use host_proto::stream::Mux;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -37,6 +38,7 @@ pub(crate) struct Way {
     pub(crate) endpoint: Endpoint,
     pub(crate) tls: Arc<ClientConfig>,
     pub(crate) token: Secret,
+    pub(crate) host_id: HostId,
     pub(crate) user_agent: String,
 }
 
@@ -89,6 +91,7 @@ fn request(way: &Way, key: &HeaderValue) -> Result<Request<Full<Bytes>>, Failure
         .header(header::HOST, way.endpoint.authority())
         .header(header::USER_AGENT, &way.user_agent)
         .header(header::AUTHORIZATION, token)
+        .header(HOST_ID_HEADER, way.host_id.as_str())
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")

@@ -1,6 +1,6 @@
 //! Keeps an open WireGuard device's peers and routes as configured, and tracks each peer's health.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -52,19 +52,20 @@ impl Tunnel {
         })
     }
 
-    /// Applies what has changed, sends the probes that are due and reports.
-    pub(super) async fn tick(&mut self, config: &Config) -> io::Result<MeshStatus> {
+    /// Applies what has changed, sends the probes that are due and reports. Only `peers` get a tunnel.
+    pub(super) async fn tick(&mut self, config: &Config, peers: &[Peer]) -> io::Result<MeshStatus> {
         let counters = self.device.counters().await?;
         if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_EVERY) {
             self.problems = self.interface.configure(self.address, config).await?;
-            for key in counters.keys().filter(|key| !config.peers.iter().any(|it| it.key == **key)) {
-                self.device.remove_peer(*key).await?;
-            }
             self.synced = Some((config.clone(), Instant::now()));
         }
-        self.peers.retain(|key, _| counters.contains_key(key));
+        let wanted: BTreeSet<_> = peers.iter().map(|it| it.key).collect();
+        for key in counters.keys().filter(|key| !wanted.contains(*key)) {
+            self.device.remove_peer(*key).await?;
+        }
+        self.peers.retain(|key, _| counters.contains_key(key) && wanted.contains(key));
         let mut links = Vec::new();
-        for peer in &config.peers {
+        for peer in peers {
             let new =
                 || Tracked { applied: None, created: Instant::now(), link: Link::default(), rtt_us: None };
             let tracked = self.peers.entry(peer.key).or_insert_with(new);

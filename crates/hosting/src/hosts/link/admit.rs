@@ -56,6 +56,7 @@ impl Connection {
             Verdict::Refuse(Refusal { code, error, alert }) => {
                 if let Some(alert) = alert {
                     self.services.alert(&self.id, told(&alert));
+                    crate::mesh::clones::note(&self.services, &self.id, self.arrival.address);
                 }
                 self.refuse(code, error);
             }

@@ -145,7 +145,8 @@ pub(super) async fn connect(
     let link = context.store.host_of_token(hash, clock::now()).await?;
     let Some(link) = link else {
         tracing::warn!(%address, "a host at {address} presented an unknown, revoked or expired token");
-        return Err(unauthorized());
+        return crate::mesh::clones::refuse_expired(&context.services, request.headers(), address)
+            .ok_or_else(unauthorized);
     };
     let Some((response, accepted)) = link::accept(&mut request) else {
         return Err(ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"));
