@@ -6,6 +6,7 @@ import json
 import pathlib
 import subprocess
 import threading
+import urllib.parse
 from typing import Any
 
 import wire
@@ -80,6 +81,12 @@ class Faulty:
     def answer(self, method: str, path: str, body: bytes) -> tuple[int, bytes]:
         if self.fault == "down":
             return 503, b"<Error><Code>ServiceUnavailable</Code><Message>down</Message></Error>"
+        if method == "GET" and "list-type=2" in path:
+            prefix = urllib.parse.parse_qs(path.partition("?")[2]).get("prefix", [""])[0]
+            sizes = {name.removeprefix(f"/{BUCKET}/"): len(content) for name, content in self.objects.copy().items()}
+            item = "<Contents><Key>{}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            items = "".join(item.format(key, size) for key, size in sizes.items() if key.startswith(prefix))
+            return 200, f"<ListBucketResult>{items}</ListBucketResult>".encode()
         if method == "GET":
             return (200, self.objects[path]) if path in self.objects else (404, b"")
         self.objects.pop(path, None)

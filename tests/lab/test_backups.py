@@ -1,9 +1,12 @@
 """Backups and restores of volumes, on real engines, with PostgreSQL and an S3 server."""
 
 import json
+import os
 import pathlib
 import re
 import shutil
+import struct
+import subprocess
 
 import debian_images
 import s3
@@ -62,6 +65,13 @@ def succeeded(plane):
     return [it for it in plane.api("GET", "/api/v1/backups")["items"] if it["state"] == "succeeded"]
 
 
+def restore_by_hand(world, plane, host):
+    """Runs the guide's steps on backup.tar.zst.age in the test's directory."""
+    (world.folder / "backup-key.txt").write_text(plane.must("volumes", "export-key"))
+    steps = re.search(r"## Restore without Muster.*?```sh\n(.*?)```", GUIDE, re.S)[1]
+    host.run("bash", "-eo", "pipefail", "-c", f"cd {world.folder}\n{steps}")
+
+
 def until(what, probe, wanted):
     wait_for(what, lambda: equal(probe(), wanted, what) or True, 90, pause=0.3)
 
@@ -94,10 +104,8 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     h1.kill()
 
     # The guide's steps, on a machine that never joined.
-    (world.folder / "backup-key.txt").write_text(plane.must("volumes", "export-key"))
     bucket.request(backup["location"].removeprefix("s3://"), "--output", world.folder / "backup.tar.zst.age")
-    steps = re.search(r"## Restore without Muster.*?```sh\n(.*?)```", GUIDE, re.S)[1]
-    outsider.run("bash", "-eo", "pipefail", "-c", f"cd {world.folder}\n{steps}")
+    restore_by_hand(world, plane, outsider)
     outsider.run("docker", "run", "-d", "--name", "db", "-v", f"recovered:{debian_images.DATA}", "lab/postgres:15")
     until("the rows without Muster", lambda: outsider.run("docker", "exec", "db", *ROWS, check=False)[1], rows)
 
@@ -113,6 +121,114 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     until("the backups", lambda: [it["id"] for it in plane.table("volumes", "backups")], [dump["id"]])
     listed = bucket.request(s3.BUCKET)
     check(dump["id"] in listed and backup["id"] not in listed, listed)
+    equal(plane.table("volumes", "targets", "scan", "offsite"), [], "backups that differ from the bucket's listing")
+
+
+def test_extended_attributes_acls_and_capabilities_survive_a_restore_and_the_manual_recipe(world):
+    cluster = Cluster(world, hosts=1)
+    plane, host = cluster.plane, cluster.hosts[0]
+    plane.deployed("app", FILES)
+
+    def directory(volume=None):
+        in_use = next(it["Name"] for it in cluster.one("app", "files")[1]["Mounts"] if it["Destination"] == "/data")
+        return pathlib.Path(f"/proc/{host.pid}/root/var/lib/docker/volumes/{volume or in_use}/_data")
+
+    def attributes(root):
+        found = {it.name: {name: os.getxattr(it, name, follow_symlinks=False) for name in os.listxattr(it, follow_symlinks=False)} for it in root.rglob("*")}
+        return {name: (it, (root / "shared" / name if name == "plain" else root / name).lstat().st_uid) for name, it in found.items()}
+
+    cluster.inside("app", "files", "sh", "-c", "cd /data; mkdir shared; echo x >ping; touch shared/plain; chown 7:8 ping; ln -s ping link")
+    # The user ID 10 and the capabilities 1 and 3 are encoded as a newline.
+    acl = struct.pack("<I" + "HHi" * 5, 2, 1, 7, -1, 2, 5, 10, 4, 5, -1, 16, 5, -1, 32, 0, -1)
+    source = directory()
+    for name, attribute, value in (
+        ("ping", "user.supabase.content-type", b"image/png"), ("ping", "system.posix_acl_access", acl),
+        ("ping", "security.capability", struct.pack("<5I", 0x02000001, 0x200A, 0, 0, 0)),
+        ("shared", "system.posix_acl_default", acl), ("link", "trusted.origin", b"\0\n"),
+    ):
+        os.setxattr(source / name, attribute, value, follow_symlinks=False)
+    before = attributes(source)
+    equal(sum(len(it) for it, _ in before.values()), 5, "attributes that were set")
+    backup = back_up(plane, "app/data")
+    plane.must("volumes", "restore", "app/data", "--yes")
+    check(directory() != source, "the service is on a new volume")
+    equal(attributes(directory()), before, "attributes after a restore")
+    shutil.copy(backup["location"], world.folder / "backup.tar.zst.age")
+    restore_by_hand(world, plane, host)
+    equal(attributes(directory("recovered")), before, "attributes after the manual recipe")
+
+
+def without_manifest(key, encrypted):
+    """The same backup as a file that does not describe itself."""
+    plain = subprocess.run(["age", "--decrypt", "--identity", key], input=encrypted, capture_output=True, check=True).stdout
+    stream = plain[8 + int.from_bytes(plain[4:8], "little"):]
+    check(stream.startswith(b"\x28\xb5\x2f\xfd"), "a zstd frame follows the manifest")
+    return subprocess.run(["age", "--encrypt", "--identity", key], input=stream, capture_output=True, check=True).stdout
+
+
+@full_only
+def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expires_none_of_them(world):
+    cluster = Cluster(world, hosts=1)
+    plane, bucket = cluster.plane, s3.Faulty(world, cluster.lab)
+    plane.deployed("app", FILES)
+    equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target")
+    until("the image's volume", lambda: len(volumes(plane)), 2)
+
+    def offsite(row, *flags, volume="app/data"):
+        cluster.inside("app", "files", "sh", "-c", f"echo {row} | tee /data/row >/scratch/row")
+        return back_up(plane, volume, "--target", "offsite", *(flags or ("--mode", "live")))
+
+    def listed():
+        return {it["id"]: (it["state"], it["volume"]) for it in plane.table("volumes", "backups")}
+
+    def path(backup):
+        return backup["location"].removeprefix("s3:/")
+
+    lost, on_disk = offsite("lost"), back_up(plane, "app/data", "--mode", "live")
+    schedule = ("volumes", "schedule", "app/data", "*/2 * * * * *", "--mode", "live", "--target", "offsite", "--keep-last")
+    plane.must(*schedule, "100")
+    wait_for("two scheduled backups", lambda: sum(it["scheduled"] for it in succeeded(plane)) >= 2, 120, pause=0.2)
+    # Retention runs after a backup, and this schedule starts none.
+    plane.must(*schedule[:3], "0 0 29 2 *", *schedule[4:], "1")
+    wait_for("no backup in progress", lambda: {state for state, _ in listed().values()} <= {"succeeded", "failed"}, 60, pause=0.2)
+    archive = plane.backup("before")
+    plane.must("volumes", "unschedule", "app/data")
+
+    commands = ("--dump-command", "cat /data/row", "--restore-command", "cat >/data/row")
+    old_files, old_dump, dump = offsite("files", volume=SCRATCH), offsite("old dump", *commands), offsite("dump", *commands)
+    corrupt, newest = offsite("corrupt"), offsite("newest")
+    key = world.folder / "key.txt"
+    key.write_text(plane.must("volumes", "export-key"))
+    for backup in (old_files, old_dump):
+        bucket.objects[path(backup)] = without_manifest(key, bucket.objects[path(backup)])
+    bucket.objects[path(corrupt)] = bucket.objects[path(corrupt)][:-1]
+    bucket.objects[f"/{s3.BUCKET}/muster/notes.txt"] = b"not a backup"
+    del bucket.objects[path(lost)]
+    wanted = listed() | {lost["id"]: ("missing", "data"), on_disk["id"]: ("missing", "data"), corrupt["id"]: ("failed", "data")}
+    plane.stop()
+    plane.restore(archive)
+    until("the backups of the restored server", listed, wanted)
+    fails(plane, 1, "its state is missing", "restore", lost["id"], "--yes")
+
+    plane.until_host("h1", "online")
+    plane.must("hosts", "set", "h1", "--adopting=false", "--yes")
+    fails(plane, 2, "--restore-command", "restore", old_dump["id"], "--yes")
+    for argv, file, row in (
+        (("app/data",), "/data/row", "newest"), ((dump["id"],), "/data/row", "dump"), ((SCRATCH,), "/scratch/row", "files"),
+        ((old_dump["id"], *commands[2:]), "/data/row", "old dump"),
+    ):
+        plane.must("volumes", "restore", *argv, "--yes")
+        equal(cluster.inside("app", "files", "cat", file), row + "\n", f"the row from {argv[0]}")
+
+    shutil.copytree(plane.data.with_name("lost-data") / "volume-backups", plane.data / "volume-backups", dirs_exist_ok=True)
+    equal([it["id"] for it in plane.table("volumes", "targets", "scan", "server")], [on_disk["id"]], "the file that came back")
+    # The restored schedule keeps one backup, which applies to earlier ones only after it was set again.
+    earlier = [it["id"] for it in succeeded(plane) if it["scheduled"]]
+    wanted |= {it["id"]: ("succeeded", "data") for it in (on_disk, offsite("after"), offsite("later"))}
+    until("the backups under the restored schedule", listed, wanted)
+    plane.must(*schedule[:3], "0 0 29 2 *", *schedule[4:], "1")
+    wanted[offsite("last")["id"]] = ("succeeded", "data")
+    until("the backups under the confirmed schedule", listed, {name: it for name, it in wanted.items() if name not in earlier[1:]})
 
 
 def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_nothing(world):

@@ -139,9 +139,9 @@ const MESH: Record<string, Mark> = {
 /** Builds, job runs, backups, restores, upgrades and webhook deliveries share their states' names. */
 const TASK: Record<string, Mark> = Object.fromEntries(([
   ['ring', 'idle', 'waiting to start', ['queued', 'pending']],
-  ['arrow', 'info', 'in progress', ['running', 'cancelling', 'uploading', 'deleting', 'copying', 'starting', 'loading', 'downloading', 'restarting']],
+  ['arrow', 'info', 'in progress', ['running', 'cancelling', 'uploading', 'verifying', 'deleting', 'copying', 'starting', 'loading', 'downloading', 'restarting']],
   ['check', 'ok', 'finished successfully', ['succeeded', 'done', 'upgraded', 'delivered']],
-  ['cross', 'bad', 'did not succeed', ['failed', 'timed_out', 'lost', 'rolled_back']],
+  ['cross', 'bad', 'did not succeed', ['failed', 'missing', 'timed_out', 'lost', 'rolled_back']],
   ['dash', 'idle', 'was not carried out', ['cancelled', 'skipped', 'unchanged']],
 ] as const).flatMap(([shape, tone, means, states]) => states.map((state) => [state, { word: state.replace('_', ' '), shape, tone, means }])));
 

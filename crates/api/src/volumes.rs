@@ -113,7 +113,8 @@ pub struct Backup {
     pub volume: String,
     /// The host that it was taken on.
     pub host: String,
-    /// `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`.
+    /// `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
+    /// `verifying` (a scan found or doubts its file); `missing` (its file is gone).
     pub state: String,
     /// Why it failed, or why the last upload or deletion did.
     pub error: Option<String>,

@@ -202,6 +202,9 @@ pub struct Outcome {
     /// `sha256:…` of what it produced: an image manifest or an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// Whether a backup's archive has extended attributes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub xattrs: bool,
 }
 
 impl Outcome {

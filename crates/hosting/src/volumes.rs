@@ -1,15 +1,18 @@
 //! Volume backups and restores. A host streams a volume to the server, which encrypts it into a local file, uploads
 //! that to the target and reads it back. A restore fills new volumes and then switches services to them.
 //!
-//! Reading order: [`records`], [`backup`], [`transfer`], [`target`], [`restore`], [`schedule`], [`retention`].
+//! Reading order: [`records`], [`backup`], [`transfer`], [`target`], [`restore`], [`schedule`], [`retention`],
+//! [`manifest`], [`scan`].
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
 mod backup;
+mod manifest;
 mod records;
 mod restore;
 mod retention;
 mod routes;
+mod scan;
 mod schedule;
 mod target;
 mod transfer;
@@ -67,11 +70,19 @@ impl Backups {
     }
 }
 
-/// Starts scheduled backups, and advances backups and restores.
+/// Starts scheduled backups, advances backups and restores, and scans the targets.
 pub(crate) async fn run(context: Context) {
+    // Every server backup must have the key, or it could not read the volume backups that are taken after it.
+    if let Err(error) = identity(&context).await {
+        tracing::warn!("cannot create the backup key: {}", error.detail());
+    }
+    tokio::join!(advance_forever(&context), scan::run(&context));
+}
+
+async fn advance_forever(context: &Context) {
     let mut transfers = Transfers::default();
     loop {
-        let busy = advance(&context, &mut transfers).await.unwrap_or_else(|error| {
+        let busy = advance(context, &mut transfers).await.unwrap_or_else(|error| {
             tracing::warn!("cannot advance backups: {}", error.detail());
             false
         });
@@ -81,7 +92,7 @@ pub(crate) async fn run(context: Context) {
     }
 }
 
-/// Uploads and deletions in progress, by backup.
+/// Uploads, verifications and deletions in progress, by backup.
 #[derive(Default)]
 struct Transfers {
     tasks: JoinSet<()>,
@@ -96,7 +107,11 @@ impl Transfers {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, (_, task)| !task.is_finished());
         match self.running.get(&backup.id) {
-            Some((BackupState::Uploading, task)) if backup.state == BackupState::Deleting => task.abort(),
+            Some((BackupState::Uploading | BackupState::Verifying, task))
+                if backup.state == BackupState::Deleting =>
+            {
+                task.abort();
+            }
             None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX => {
                 let (id, state) = (backup.id.clone(), backup.state);
                 self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));

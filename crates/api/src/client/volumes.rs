@@ -86,6 +86,11 @@ impl Client {
         self.delete(&format!("/backup-targets/{}", path_part(name))).await
     }
 
+    /// `POST /backup-targets/{name}/scan`.
+    pub async fn scan_backup_target(&self, name: &str) -> Result<BackupList, ClientError> {
+        self.send(Method::POST, &format!("/backup-targets/{}/scan", path_part(name)), None::<&()>).await
+    }
+
     /// `POST /backup-key/export`.
     pub async fn export_backup_key(&self) -> Result<BackupKey, ClientError> {
         self.send(Method::POST, "/backup-key/export", None::<&()>).await

@@ -53,6 +53,7 @@ impl Machine {
                 "nft",
                 "streams",
                 "upgrade",
+                host_proto::task::backup::XATTRS,
             ]
             .map(str::to_owned)
             .to_vec(),

@@ -3,6 +3,7 @@
 mod archive;
 mod command;
 mod transfer;
+mod xattrs;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -23,27 +24,26 @@ const VOLUME_WAIT: Duration = Duration::from_secs(120);
 
 /// Takes a backup. The outcome has the digest of what the server received.
 pub(super) async fn backup(task: &Task, job: &Backup) -> Outcome {
-    once(task, async { send(task, job).await.map(Some) }).await
+    once(task, send(task, job)).await
 }
 
 /// Restores backups one after the other, and verifies each one's digest.
 pub(super) async fn restore(task: &Task, items: &[RestoreItem]) -> Outcome {
-    once(task, async { fetch(task, items).await.map(|()| None) }).await
+    once(task, async { fetch(task, items).await.map(|()| Outcome::default()) }).await
 }
 
 /// Half a stream cannot be continued, and a restore command must not run twice.
-async fn once(task: &Task, work: impl Future<Output = Result<Option<String>, String>>) -> Outcome {
+async fn once(task: &Task, work: impl Future<Output = Result<Outcome, String>>) -> Outcome {
     if task.resumed {
         return Outcome::new(Status::Lost, "the host agent restarted meanwhile; try again");
     }
     match task.bounded(work).await {
-        Ok(Ok(digest)) => Outcome { digest, ..Outcome::default() },
         Ok(Err(error)) => Outcome::failed(error),
-        Err(outcome) => outcome,
+        Ok(Ok(outcome)) | Err(outcome) => outcome,
     }
 }
 
-async fn send(task: &Task, job: &Backup) -> Result<String, String> {
+async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     let (engine, identity) = (task.engine().await, &task.host.options.identity);
     task.log.line(&format!("Sending backup {}", job.backup_id));
     let (reader, writer) = tokio::io::duplex(PIPE);
@@ -51,9 +51,9 @@ async fn send(task: &Task, job: &Backup) -> Result<String, String> {
     match &job.source {
         Data::Command { replica_id, command } => {
             let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
-            let (digest, size) = both(upload, dump).await?;
+            let ((digest, size), ()) = both(upload, dump).await?;
             (size > 0)
-                .then_some(digest)
+                .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
                 .ok_or_else(|| "the dump command wrote nothing to standard output".into())
         }
         Data::Volume(name) => {
@@ -72,24 +72,26 @@ async fn send(task: &Task, job: &Backup) -> Result<String, String> {
                 }
                 packed
             };
-            Ok(both(upload, copy).await?.0)
+            let ((digest, _), xattrs) = both(upload, copy).await?;
+            Ok(Outcome { digest: Some(digest), xattrs, ..Outcome::default() })
         }
     }
 }
 
 /// Runs a transfer and the stage at its other end. If both fail, the transfer's error is the cause.
-async fn both<T>(
+async fn both<T, S>(
     transfer: impl Future<Output = Result<T, String>>,
-    stage: impl Future<Output = Result<(), String>>,
-) -> Result<T, String> {
+    stage: impl Future<Output = Result<S, String>>,
+) -> Result<(T, S), String> {
     let (transferred, staged) = tokio::join!(transfer, stage);
-    transferred.and_then(|value| staged.map(|()| value))
+    Ok((transferred?, staged?))
 }
 
-async fn pack(root: PathBuf, writer: DuplexStream) -> Result<(), String> {
+async fn pack(root: PathBuf, writer: DuplexStream) -> Result<bool, String> {
     let mut out = io::BufWriter::with_capacity(PIPE / 4, SyncIoBridge::new(writer));
-    let packed =
-        tokio::task::spawn_blocking(move || archive::pack(&root, &mut out).and_then(|()| out.flush()));
+    let packed = tokio::task::spawn_blocking(move || {
+        archive::pack(&root, &mut out).and_then(|it| out.flush().map(|()| it))
+    });
     packed.await.map_err(|it| it.to_string())?.map_err(|error| format!("cannot archive the volume: {error}"))
 }
 

@@ -8,6 +8,8 @@ use crate::secret::Secret;
 
 /// A host sends a backup with PUT, and fetches one with GET, at this path followed by the backup's ID.
 pub const BACKUPS_PATH: &str = "/api/agent/v1/backups";
+/// The feature of an agent that archives and restores extended attributes.
+pub const XATTRS: &str = "xattrs";
 
 /// Back up a volume. The result's digest is that of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
 use host_proto::report::ReplicaState;
-use host_proto::task::backup::{Backup, Data};
+use host_proto::task::backup::{Backup, Data, XATTRS};
 use host_proto::task::{Outcome, Work};
 use model::hosting::{ProjectWorld, Replica, Task, TaskKind, VolumePlace};
 use scheduler::Presence;
@@ -23,7 +23,7 @@ use store::{AuditEntry, StoreError};
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::target::{TargetRecord, remote};
-use super::{changed, invalid, schedule, transfer};
+use super::{changed, invalid, scan, schedule, transfer};
 use crate::Context;
 
 const MAX_COMMAND: usize = 8192;
@@ -165,6 +165,13 @@ pub(super) async fn start(
             Data::Command { replica_id: replica.id.clone(), command: Secret::new(command.as_str()) }
         }
     };
+    if backup.mode != BackupMode::Dump {
+        backup.xattrs = context.services.live.supports(&volume.host_id, XATTRS);
+        if !backup.xattrs {
+            let text = "its backups omit extended attributes, ACLs and file capabilities; upgrade its agent";
+            context.services.alert(&volume.host_id, text.to_owned());
+        }
+    }
     backup.key = key(&backup);
     backup.location = format!("{location}/{}", backup.key);
     let names = [backup.project.as_str(), "", &backup.volume];
@@ -218,14 +225,13 @@ fn dump_replica<'a>(
     }
 }
 
+/// A name as it appears in a key.
+pub(super) fn plain(text: &str) -> String {
+    text.chars().map(|it| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' }).take(128).collect()
+}
+
 /// `PROJECT/VOLUME/TIME-ID.tar.zst.age`, which is enough to find a backup without the database.
 fn key(backup: &BackupRecord) -> String {
-    let plain = |text: &str| -> String {
-        text.chars()
-            .map(|it| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' })
-            .take(128)
-            .collect()
-    };
     let time = clock::rfc3339(model::UnixMillis(backup.created_at)).replace(['-', ':'], "");
     let format = if backup.mode == BackupMode::Dump { "dump" } else { "tar" };
     format!("{}/{}/{time:.15}Z-{}.{format}.zst.age", plain(&backup.project), plain(&backup.volume), backup.id)
@@ -245,14 +251,14 @@ pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
         }
         None => return Ok(()),
     };
-    let (digest, failure) = (outcome.digest.clone(), super::failure(outcome));
+    let (digest, xattrs, failure) = (outcome.digest.clone(), outcome.xattrs, super::failure(outcome));
     let end = move |it: &mut BackupRecord| {
         let was_running = it.state == BackupState::Running;
         let received = it.file.as_ref().is_some_and(|it| Some(&it.content_digest) == digest.as_ref());
         it.error = failure
             .clone()
             .or_else(|| (!received).then(|| "the server did not receive what the host sent".into()));
-        it.state = BackupState::Uploading;
+        (it.state, it.xattrs) = (BackupState::Uploading, xattrs);
         if it.error.is_some() {
             (it.state, it.file, it.finished_at) = (BackupState::Failed, None, Some(clock::now().0));
         }
@@ -279,18 +285,20 @@ pub(super) async fn report_failure(context: &Context, backup: &BackupRecord) -> 
     schedule::apply_retention(context, backup).await
 }
 
-/// Uploads or deletes a backup's file. After a failure it is tried again, with backoff.
+/// Uploads, verifies or deletes a backup's file. After a failure it is tried again, with backoff.
 pub(super) async fn transfer(context: Context, backup: BackupRecord) {
     let attempt = async {
         let target = context.store.record::<TargetRecord>(&backup.target).await?;
         let result = match backup.state {
             BackupState::Deleting => delete_files(&context, &backup, target).await,
+            BackupState::Verifying => scan::verify(&context, &backup, target).await,
             _ => upload(&context, &backup, target).await,
         };
         match result {
             Ok(()) if backup.state == BackupState::Deleting => {
                 Ok(context.store.delete_record::<BackupRecord>(&backup.id, None).await.map(drop)?)
             }
+            Ok(()) if backup.state == BackupState::Verifying => Ok(()),
             Ok(()) => succeed(&context, &backup).await,
             Err(error) => postpone(&context, &backup, error).await,
         }
@@ -309,7 +317,7 @@ async fn upload(
 ) -> Result<(), String> {
     let file = backup.file.as_ref().ok_or("it has no file")?;
     let stored = match remote(context, target, &backup.key)? {
-        None => transfer::read_local(context, backup).await,
+        None => transfer::read_local(context, backup).await.map_err(describe),
         Some(object) => {
             let written = object.write(&context.backups.directory.join(&backup.key)).await;
             written.map_err(|error| format!("cannot upload to {}: {error}", backup.target))?;
@@ -361,7 +369,7 @@ async fn delete_files(
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
         _ => {}
     }
-    if backup.file.is_none() {
+    if backup.file.is_none() && backup.scanned_size.is_none() {
         return Ok(());
     }
     match remote(context, target, &backup.key)? {

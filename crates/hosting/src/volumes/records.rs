@@ -16,8 +16,12 @@ pub(super) enum BackupState {
     Running,
     /// It is whole on the server's disk, and not verified at its target.
     Uploading,
+    /// A scan has found its file, or doubts it.
+    Verifying,
     Succeeded,
     Failed,
+    /// Its file is not at its target any more.
+    Missing,
     Deleting,
 }
 
@@ -41,6 +45,10 @@ pub(super) struct BackupRecord {
     pub(super) key: String,
     pub(super) location: String,
     pub(super) file: Option<BackupFile>,
+    /// The file's size when a scan last had it verified.
+    pub(super) scanned_size: Option<u64>,
+    /// Whether the archive may have extended attributes.
+    pub(super) xattrs: bool,
     /// Failed uploads or deletions in a row, and when to try again.
     pub(super) failures: u32,
     pub(super) retry_at: i64,
@@ -101,6 +109,8 @@ pub(super) struct RestoreVolume {
     pub(super) volume_id: VolumeId,
     /// For a dump: the service and the command that load it.
     pub(super) load: Option<(String, String)>,
+    #[serde(default)]
+    pub(super) xattrs: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -113,6 +123,9 @@ pub(super) struct ScheduleRecord {
     pub(super) options: BackupOptions,
     /// Occurrences until this time have been handled.
     pub(super) checked_at: i64,
+    /// When an operator set it.
+    #[serde(default)]
+    pub(super) set_at: i64,
 }
 
 impl Record for BackupRecord {
@@ -127,7 +140,7 @@ impl Record for BackupRecord {
     }
 
     fn is_active(&self) -> bool {
-        !matches!(self.state, BackupState::Succeeded | BackupState::Failed)
+        !matches!(self.state, BackupState::Succeeded | BackupState::Failed | BackupState::Missing)
     }
 }
 

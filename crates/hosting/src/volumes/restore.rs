@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use api::volumes::NewRestore;
+use api::volumes::{BackupMode, NewRestore};
 use host_proto::Secret;
 use host_proto::id::VolumeId;
 use host_proto::task::Work;
-use host_proto::task::backup::{Data, RestoreItem};
+use host_proto::task::backup::{Data, RestoreItem, XATTRS};
 use model::UnixMillis;
 use model::hosting::{Phase, ProjectWorld, Replica, Task, TaskKind, VolumePlace};
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{REPLACED, RESTORING, Switch, staged, switch};
+use scheduler::restore::{REPLACED, RESTORING, Switch, services_of, staged, switch};
 use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
@@ -37,8 +37,8 @@ pub(super) async fn start(
     entry: AuditEntry,
 ) -> Result<RestoreRecord, ApiError> {
     let _changes = context.backups.changes.lock().await;
-    let (project, items) = items(context, &request).await?;
-    let world = super::project(context, &project).await?;
+    let (world, items) = items(context, &request).await?;
+    let project = &world.project.name;
     let mut active: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     // A service that does not start on one backup must not keep the operator from trying another.
     active.retain(|it| it.state != RestoreState::Starting);
@@ -54,13 +54,19 @@ pub(super) async fn start(
     }
     let hosts = all_hosts(context, &world).await?;
     let (target, plan) = choose_host(&world, &hosts, &items, &request)?;
+    let host = super::require_host(context, &target.host.id).await?;
+    if items.iter().any(|it| it.xattrs) && !context.services.live.supports(&target.host.id, XATTRS) {
+        return Err(ApiError::conflict(format!(
+            "the agent on {host} would drop the backup's extended attributes; upgrade it, or choose another host"
+        )));
+    }
     let restore = RestoreRecord {
         id: crate::tasks::new_id()?.as_str().replace("tsk_", "rst_"),
         project: world.project.name.clone(),
         items,
         services: plan.services.into_iter().collect(),
         host_id: target.host.id.clone(),
-        host: super::require_host(context, &target.host.id).await?,
+        host,
         empty_volumes: request.empty_volumes,
         state: if request.dry_run { RestoreState::Planned } else { RestoreState::Copying },
         task: None,
@@ -79,12 +85,17 @@ pub(super) async fn start(
 }
 
 /// The project to restore into, and what to restore.
-async fn items(context: &Context, request: &NewRestore) -> Result<(String, Vec<RestoreVolume>), ApiError> {
+async fn items(
+    context: &Context,
+    request: &NewRestore,
+) -> Result<(ProjectWorld, Vec<RestoreVolume>), ApiError> {
     if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
         return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
     }
     request.restore_command.iter().try_for_each(|it| super::backup::check_command("restore_command", it))?;
-    let (mut project, mut items) = (None, Vec::<RestoreVolume>::new());
+    let project = super::routes::find::<BackupRecord>(context, "backup", &request.backups[0]).await?.project;
+    let world = super::project(context, request.project.as_ref().unwrap_or(&project)).await?;
+    let mut items = Vec::<RestoreVolume>::new();
     for id in &request.backups {
         let backup: BackupRecord = super::routes::find(context, "backup", id).await?;
         let Some(file) = backup.file.clone().filter(|_| backup.is_restorable()) else {
@@ -93,20 +104,47 @@ async fn items(context: &Context, request: &NewRestore) -> Result<(String, Vec<R
                 backup.view().state
             )));
         };
-        if *project.get_or_insert_with(|| backup.project.clone()) != backup.project
-            || items.iter().any(|it| it.volume == backup.volume)
-        {
+        let volume = super::scan::volume_name(&world, &backup);
+        if project != backup.project || items.iter().any(|it| it.volume == volume) {
             return Err(invalid("backups", "the backups must be of different volumes of one project"));
         }
         items.push(RestoreVolume {
+            load: loader(&world, &backup, &volume, request)?,
             backup: backup.id,
             digest: file.content_digest,
-            volume: backup.volume,
+            volume,
             volume_id: VolumeId::generate(unsigned(clock::now()), random()?),
-            load: backup.service.zip(request.restore_command.clone().or(backup.restore_command)),
+            xattrs: backup.xattrs,
         });
     }
-    Ok((request.project.clone().or(project).unwrap_or_default(), items))
+    Ok((world, items))
+}
+
+/// The service and command that load a dump. A file that was found without a manifest names neither.
+fn loader(
+    world: &ProjectWorld,
+    backup: &BackupRecord,
+    volume: &str,
+    request: &NewRestore,
+) -> Result<Option<(String, String)>, ApiError> {
+    if backup.mode != BackupMode::Dump {
+        return Ok(None);
+    }
+    let id = &backup.id;
+    let command =
+        request.restore_command.clone().or_else(|| backup.restore_command.clone()).ok_or_else(|| {
+            invalid(
+                "restore_command",
+                format!("dump {id} has no saved restore command; pass --restore-command"),
+            )
+        })?;
+    match (&backup.service, &services_of(world, volume)[..]) {
+        (Some(service), _) => Ok(Some((service.clone(), command))),
+        (None, [(only, _)]) => Ok(Some((only.name.clone(), command))),
+        (None, _) => {
+            Err(ApiError::conflict(format!("dump {id} names no service, so exactly one must mount {volume}")))
+        }
+    }
 }
 
 async fn all_hosts(context: &Context, world: &ProjectWorld) -> Result<Vec<HostView>, StoreError> {

@@ -3,7 +3,7 @@
 mod backups;
 mod targets;
 
-use api::volumes::{HostVolume, VolumeList};
+use api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -21,7 +21,7 @@ use store::{Expected, ProjectWrite, StoreError};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use crate::Context;
 use crate::services::routes::service_json;
 
@@ -36,11 +36,33 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(backups::show_restore))
         .routes(routes!(targets::list))
         .routes(routes!(targets::set, targets::delete))
+        .routes(routes!(targets::scan))
         .routes(routes!(targets::export_key))
 }
 
 pub(super) async fn find<R: Record>(context: &Context, noun: &str, id: &str) -> Result<R, ApiError> {
     context.store.record(id).await?.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
+}
+
+/// A backup as a caller may see it: commands and their output need the operator role.
+fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
+    let mut view = backup.view();
+    caller.hide_task_output(&mut view.error);
+    caller.mask_command(&mut view.restore_command);
+    view
+}
+
+fn restore_view(caller: &Caller, restore: &RestoreRecord) -> Restore {
+    let mut view = restore.view();
+    caller.hide_task_output(&mut view.error);
+    view
+}
+
+fn schedule_view(caller: &Caller, schedule: &ScheduleRecord) -> BackupSchedule {
+    let mut view = schedule.view();
+    caller.mask_command(&mut view.options.dump_command);
+    caller.mask_command(&mut view.options.restore_command);
+    view
 }
 
 async fn worlds(context: &Context) -> Result<Vec<ProjectWorld>, StoreError> {
@@ -68,7 +90,7 @@ fn state(world: &ProjectWorld, volume: &VolumePlace) -> &'static str {
     responses((status = OK, description = "The volumes.", body = VolumeList)))]
 async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     query: Parameters,
 ) -> Result<Json<VolumeList>, ApiError> {
     let worlds = match query.only(&["project"])?.get("project") {
@@ -96,8 +118,8 @@ async fn list(
                 state: state(world, volume).to_owned(),
                 services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
                 created_at: clock::rfc3339(volume.created_at),
-                schedule: schedules.iter().find(|it| it.volume == *name).map(ScheduleRecord::view),
-                last_backup: own.peek().map(|it| it.view()),
+                schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
+                last_backup: own.peek().map(|it| backup_view(&caller, it)),
                 last_success_at: own
                     .find(|it| it.state == BackupState::Succeeded)
                     .map(|it| clock::rfc3339(UnixMillis(it.created_at))),

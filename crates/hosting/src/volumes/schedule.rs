@@ -6,8 +6,8 @@ use model::schedule::{InvalidSchedule, Schedule};
 use scheduler::Presence;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use store::AuditEntry;
 use store::hosting::backups::{Filter, Record};
+use store::{AuditEntry, RESTORED_AT};
 
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
 use super::{backup, changed, invalid, retention};
@@ -46,9 +46,9 @@ pub(super) async fn set(
         ));
     }
     let time_zone = set.time_zone.unwrap_or_else(|| "UTC".to_owned());
-    let (project, checked_at) = (world.project.name, entry.at.0);
+    let (project, checked_at, set_at) = (world.project.name, entry.at.0, entry.at.0);
     let record =
-        ScheduleRecord { project, volume, cron: set.cron, time_zone, retention, options, checked_at };
+        ScheduleRecord { project, volume, cron: set.cron, time_zone, retention, options, checked_at, set_at };
     let entry = entry.with(None, Some(serde_json::json!(record.view())));
     context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
     changed(context, &record.project);
@@ -98,7 +98,11 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
         context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;
     let Some(schedule) = schedule else { return Ok(()) };
     let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(schedule.project))).await?;
-    let backups: Vec<_> = backups.iter().filter(|it| it.volume == schedule.volume).collect();
+    // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
+    let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
+    let since = restored_at.filter(|at| *at > schedule.set_at).unwrap_or(i64::MIN);
+    let backups: Vec<_> =
+        backups.iter().filter(|it| it.volume == schedule.volume && it.created_at >= since).collect();
     for expired in retention::expired(&backups, schedule.retention) {
         let entry = AuditEntry::of_system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
         if let Err(error) = backup::delete(context, expired, entry).await {

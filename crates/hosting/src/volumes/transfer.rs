@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
-use age::x25519::Recipient;
+use age::x25519::{Identity, Recipient};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
@@ -28,6 +28,7 @@ use store::hosting::backups::Filter;
 use tempfile::NamedTempFile;
 use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 
+use super::manifest;
 use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
 use super::target::{TargetRecord, remote};
 use crate::Context;
@@ -68,7 +69,9 @@ async fn receive(
         io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
     });
     let incoming = context.backups.directory.join(INCOMING);
-    let encrypted = tokio::task::spawn_blocking(move || encrypt(chunks.boxed(), &recipient, &incoming));
+    let manifest = manifest::frame(&backup).map_err(|error| ApiError::internal(&error))?;
+    let encrypted =
+        tokio::task::spawn_blocking(move || encrypt(&manifest, chunks.boxed(), &recipient, &incoming));
     let (temporary, file) =
         encrypted.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
@@ -106,6 +109,7 @@ impl<W: Write> Write for Hashing<W> {
 }
 
 fn encrypt(
+    manifest: &[u8],
     chunks: Chunks,
     recipient: &Recipient,
     directory: &Path,
@@ -114,6 +118,7 @@ fn encrypt(
     let encryptor =
         age::Encryptor::with_recipients(std::iter::once(recipient as _)).map_err(io::Error::other)?;
     let mut output = encryptor.wrap_output(Hashing(NamedTempFile::new_in(directory)?, Sha256::new()))?;
+    output.write_all(manifest)?;
     let mut content = Sha256::new();
     let input =
         SyncIoBridge::new(InspectReader::new(StreamReader::new(chunks), |bytes| content.update(bytes)));
@@ -128,9 +133,36 @@ fn encrypt(
     Ok((file, described))
 }
 
+/// A file's manifest, and the stream that the host sent.
+fn decrypt(input: impl Read, identity: &Identity) -> io::Result<(Option<BackupRecord>, impl Read)> {
+    let decryptor = age::Decryptor::new(input).map_err(io::Error::other)?;
+    manifest::split(decryptor.decrypt(std::iter::once(identity as _)).map_err(io::Error::other)?)
+}
+
+/// Decrypts a whole file, which authenticates it. The outer error is a failed download, the inner one a bad file.
+pub(super) fn inspect(
+    chunks: Chunks,
+    identity: &Identity,
+) -> io::Result<io::Result<(BackupFile, Option<BackupRecord>)>> {
+    let (mut digest, mut size, mut interrupted) = (Sha256::new(), 0, None);
+    let chunks = chunks.inspect(|chunk| match chunk {
+        Ok(bytes) => {
+            digest.update(bytes);
+            size += bytes.len() as u64;
+        }
+        Err(error) => interrupted = Some(io::Error::other(error.to_string())),
+    });
+    let mut content = Hashing(io::sink(), Sha256::new());
+    let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identity)
+        .and_then(|(manifest, mut stream)| io::copy(&mut stream, &mut content).map(|_| manifest));
+    let content_digest = format!("sha256:{}", hex::encode(content.1.finalize()));
+    let file = BackupFile { content_digest, sha256: hex::encode(digest.finalize()), size };
+    interrupted.map_or(Ok(read.map(|manifest| (file, manifest))), Err)
+}
+
 /// The encrypted file on the server's disk.
-pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> Result<Chunks, String> {
-    let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await.map_err(describe)?;
+pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::Result<Chunks> {
+    let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await?;
     Ok(ReaderStream::with_capacity(file, CHUNK).boxed())
 }
 
@@ -164,16 +196,15 @@ async fn send(
         Ok(chunks) => Ok(chunks),
         Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
             Some(object) => object.read(None).await.map_err(describe),
-            None => Err(error),
+            None => Err(describe(error)),
         },
     };
     let (input, identity) =
         (StreamReader::new(chunks.map_err(unreadable)?), super::identity(&context).await?);
     let (sender, mut plain) = tokio::sync::mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
-        let decrypt = || {
-            let decryptor = age::Decryptor::new(SyncIoBridge::new(input)).map_err(io::Error::other)?;
-            let mut reader = decryptor.decrypt(std::iter::once(&identity as _)).map_err(io::Error::other)?;
+        let forward = || {
+            let (_, mut reader) = decrypt(SyncIoBridge::new(input), &identity)?;
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK);
                 (&mut reader).take(CHUNK as u64).read_to_end(&mut chunk)?;
@@ -182,7 +213,7 @@ async fn send(
                 }
             }
         };
-        if let Err(error) = decrypt() {
+        if let Err(error) = forward() {
             tracing::error!(%error, "cannot read backup {id}");
             let _ = sender.blocking_send(Err(error));
         }

@@ -181,6 +181,15 @@ pub(crate) enum TargetsVerb {
     },
     /// Add or change an S3 target; the secret key is read from a prompt or standard input
     Set(TargetsSet),
+    /// Find unlisted backups at a target, and listed ones whose files are gone
+    Scan {
+        /// Target name
+        name: String,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
     /// Remove a target that no backup or schedule uses
     Rm {
         /// Target name

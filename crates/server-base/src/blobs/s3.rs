@@ -167,6 +167,16 @@ impl Object {
         Ok(self.s3.head(&self.path).await.map_err(io_error)?.size)
     }
 
+    /// The objects that have it as their prefix: the rest of each key, and the size.
+    pub async fn list(&self) -> io::Result<Vec<(String, u64)>> {
+        let relative = |it: object_store::ObjectMeta| {
+            let key = ObjectPath::from_iter(it.location.prefix_match(&self.path)?);
+            Some((key.to_string(), it.size))
+        };
+        let listed = self.s3.list(Some(&self.path)).map_err(io_error);
+        listed.try_filter_map(|it| std::future::ready(Ok(relative(it)))).try_collect().await
+    }
+
     /// Downloads all of it, or a range that is not empty.
     pub async fn read(&self, range: Option<Range<u64>>) -> io::Result<Chunks> {
         let response = self.s3.get_opts(&self.path, GetOptions::new().with_range(range)).await;

@@ -1,4 +1,5 @@
-//! A volume as a GNU tar archive, with numeric owners, modes, times, links, FIFOs and holes. Sockets and devices are left out.
+//! A volume as a GNU tar archive, with numeric owners, modes, times, links, FIFOs, holes and extended attributes.
+//! Sockets and devices are left out.
 //! Containers may change the volume meanwhile, so the walk goes through directory descriptors and follows no link.
 
 use std::collections::HashMap;
@@ -13,6 +14,9 @@ use nix::fcntl::OFlag;
 use nix::unistd::{Whence, lseek};
 use tar::{Archive, Builder, EntryType, Header};
 
+use super::xattrs;
+
+const BLOCK: u64 = 512;
 /// Bounds the stack and the open descriptors.
 const MAX_DEPTH: usize = 256;
 
@@ -20,16 +24,19 @@ struct Packer<W: Write> {
     tar: Builder<W>,
     /// The first path of each file that has several, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
+    has_xattrs: bool,
 }
 
 /// Writes the archive of a directory. An empty directory is an error: it is more likely a mistake than a backup.
-pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<()> {
+/// Returns whether anything in it has extended attributes.
+pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
     if root.read_dir()?.next().is_none() {
         return Err(io::Error::other("it is empty"));
     }
-    let mut packer = Packer { tar: Builder::new(out), links: HashMap::new() };
+    let mut packer = Packer { tar: Builder::new(out), links: HashMap::new(), has_xattrs: false };
+    packer.xattrs(&root.join("."))?;
     packer.directory(&File::open(root)?, Path::new("."))?;
-    packer.tar.finish()
+    packer.tar.finish().map(|()| packer.has_xattrs)
 }
 
 fn header(metadata: &Metadata) -> Header {
@@ -40,6 +47,20 @@ fn header(metadata: &Metadata) -> Header {
 }
 
 impl<W: Write> Packer<W> {
+    /// Writes a file's attributes. Its entry must follow.
+    fn xattrs(&mut self, path: &Path) -> io::Result<()> {
+        let records = xattrs::read(path)?;
+        if records.is_empty() {
+            return Ok(());
+        }
+        self.has_xattrs = true;
+        let mut header = Header::new_ustar();
+        header.set_entry_type(EntryType::XHeader);
+        header.set_mode(0o644);
+        header.set_size(records.len() as u64);
+        self.tar.append_data(&mut header, "PaxHeader", &records[..])
+    }
+
     fn directory(&mut self, directory: &File, name: &Path) -> io::Result<()> {
         if name.components().count() > MAX_DEPTH {
             return Err(io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep")));
@@ -65,12 +86,14 @@ impl<W: Write> Packer<W> {
         let listed = path.symlink_metadata()?;
         if listed.is_symlink() {
             let (mut header, target) = (header(&listed), path.read_link()?);
+            self.xattrs(path)?;
             // `append_link` normalises a target that fits into the header, and keeps a longer one as it is.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
                 Ok(()) => self.tar.append_data(&mut header, name, io::empty()),
                 Err(_) => self.tar.append_link(&mut header, name, target),
             };
         } else if listed.file_type().is_fifo() {
+            self.xattrs(path)?;
             return self.tar.append_data(&mut header(&listed), name, io::empty());
         } else if !listed.is_dir() && !listed.is_file() {
             return Ok(());
@@ -80,6 +103,7 @@ impl<W: Write> Packer<W> {
         let metadata = file.metadata()?;
         let (mut header, size) = (header(&metadata), metadata.len());
         if metadata.is_dir() {
+            self.xattrs(path)?;
             return self.directory(&file, name);
         } else if !metadata.is_file() {
             return Ok(());
@@ -92,6 +116,7 @@ impl<W: Write> Packer<W> {
                 return self.tar.append_link(&mut header, name, first);
             }
         }
+        self.xattrs(path)?;
         let has_holes = lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < size);
         file.rewind()?;
         if !has_holes {
@@ -109,15 +134,31 @@ impl<W: Write> Packer<W> {
     }
 }
 
+/// Reads the first block of the next entry, and the pax records before it.
+fn next_header(input: &mut io::Take<impl Read>) -> io::Result<(Header, Vec<u8>)> {
+    let (mut header, mut records) = (Header::new_old(), Vec::new());
+    loop {
+        let consumed = u64::MAX - input.limit();
+        io::copy(&mut input.by_ref().take(consumed.next_multiple_of(BLOCK) - consumed), &mut io::sink())?;
+        input.read_exact(header.as_mut_bytes())?;
+        if header.entry_type() != EntryType::XHeader {
+            return Ok((header, records));
+        }
+        input.by_ref().take(header.entry_size()?).read_to_end(&mut records)?;
+    }
+}
+
 /// Extracts an archive into an empty directory, which gets the owner and mode of the archive's root.
 pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
-    let mut archive = Archive::new(input);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
-    archive.set_overwrite(false);
-    let mut directories = Vec::new();
-    for entry in archive.entries()? {
-        let mut entry = entry?;
+    let (mut input, mut directories) = (input.take(u64::MAX), Vec::new());
+    loop {
+        // The tar crate gets one entry at a time, without its pax records.
+        let (first, attributes) = next_header(&mut input)?;
+        let mut archive = Archive::new(first.as_bytes().chain(&mut input));
+        archive.set_preserve_permissions(true);
+        archive.set_preserve_ownerships(true);
+        archive.set_overwrite(false);
+        let Some(mut entry) = archive.entries()?.next().transpose()? else { break };
         let (header, name) = (entry.header().clone(), entry.path()?.into_owned());
         let (kind, path) = (header.entry_type(), root.join(&name));
         if kind.is_dir() && name == Path::new(".") {
@@ -126,7 +167,9 @@ pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
             return Err(io::Error::other(format!("the path {} leaves the volume", name.display())));
         }
         if kind.is_dir() {
-            directories.push((path, header.mtime()?));
+            // Last, or its content would inherit a default ACL.
+            directories.push((path, header.mtime()?, attributes));
+            continue;
         } else if kind.is_fifo() {
             // The tar crate has extracted it as an empty file.
             let made = path.symlink_metadata()?;
@@ -135,8 +178,10 @@ pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
             std::os::unix::fs::lchown(&path, Some(made.uid()), Some(made.gid()))?;
             fs::set_permissions(&path, fs::Permissions::from_mode(made.mode()))?;
         }
+        xattrs::write(&path, &attributes)?;
     }
-    for (path, mtime) in directories {
+    for (path, mtime, attributes) in directories {
+        xattrs::write(&path, &attributes)?;
         let mtime = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(mtime));
         File::open(path)?.set_modified(mtime.unwrap_or(SystemTime::UNIX_EPOCH))?;
     }
@@ -165,7 +210,7 @@ mod tests {
             find . -exec touch -h -d @1700000000 {} +"#;
         sh(source.path(), make);
         let mut archive = tempfile::NamedTempFile::new().unwrap();
-        pack(source.path(), &mut archive).unwrap();
+        assert!(!pack(source.path(), &mut archive).unwrap());
         assert!(archive.as_file().metadata().unwrap().len() < 1 << 20);
         unpack(archive.reopen().unwrap(), ours.path()).unwrap();
         sh(theirs.path(), &format!("tar -xpf {}", archive.path().display()));
@@ -173,6 +218,56 @@ mod tests {
             find . -type f -exec cksum {} + | sort; find . -size +1M -printf '%b\n' | awk '$1 > 2048'";
         assert_eq!(sh(ours.path(), list), sh(source.path(), list));
         assert_eq!(sh(theirs.path(), list), sh(source.path(), list));
+    }
+
+    /// Grants user 10, whose ID is a newline byte, access.
+    fn acl() -> Vec<u8> {
+        let entries: [(u16, u16, u32); 5] = [(1, 7, !0), (2, 5, 10), (4, 5, !0), (16, 5, !0), (32, 0, !0)];
+        let encode = |(tag, rights, id): (u16, u16, u32)| {
+            [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
+        };
+        [vec![2, 0, 0, 0], entries.map(encode).concat()].concat()
+    }
+
+    #[test]
+    fn extended_attributes_and_acls_are_restored_by_us_and_by_the_tar_options_of_the_guide() {
+        let [source, ours, theirs] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let (long, acl) = (format!("shared/{}", "7".repeat(120)), acl());
+        sh(
+            source.path(),
+            &format!("mkdir shared; touch shared/plain {long} a; ln a b; truncate -s 8M hole; mkfifo fifo"),
+        );
+        let mut attributes: Vec<(&str, String, Vec<u8>)> = [
+            (".", "user.root", &b""[..]),
+            ("a", "user.a=b%3D", b"\0\n10 path=x\n\xff"),
+            ("hole", "user.sparse", b"1"),
+            (&long, "user.long", b"2"),
+            (&long, "system.posix_acl_access", &acl),
+            ("fifo", "system.posix_acl_access", &acl),
+            ("shared", "system.posix_acl_default", &acl),
+        ]
+        .map(|(path, name, value)| (path, name.to_owned(), value.to_vec()))
+        .into();
+        // Record lengths on both sides of 100.
+        attributes.extend((70..80).map(|size| ("hole", format!("user.{size}"), vec![b'x'; size])));
+        for (path, name, value) in &attributes {
+            rustix::fs::setxattr(source.path().join(path), name, value, rustix::fs::XattrFlags::empty())
+                .unwrap();
+        }
+        let mut archive = tempfile::NamedTempFile::new().unwrap();
+        assert!(pack(source.path(), &mut archive).unwrap());
+        unpack(archive.reopen().unwrap(), ours.path()).unwrap();
+        sh(theirs.path(), &format!("tar -xpf {} --xattrs --xattrs-include='*'", archive.path().display()));
+        for copy in [ours.path(), theirs.path()] {
+            for (path, name, value) in &attributes {
+                let mut found = [0_u8; 128];
+                let size = rustix::fs::getxattr(copy.join(path), name, &mut found[..]);
+                assert_eq!(size.map(|size| &found[..size]), Ok(&value[..]), "{name} of {path}");
+            }
+            assert_eq!(xattrs::read(&copy.join("shared/plain")).unwrap(), b"");
+            let list = r"find . -printf '%p %y %m %n %s\n' | sort";
+            assert_eq!(sh(copy, list), sh(source.path(), list));
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
 use store::hosting::backups::Filter;
 
-use super::find;
+use super::{backup_view, find, restore_view};
 use crate::Context;
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
 use crate::volumes::{self, backup, changed, schedule};
@@ -28,13 +28,13 @@ fn of_project(query: &Parameters) -> Filter {
     responses((status = OK, description = "The backups.", body = BackupList)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     query: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
     let query = query.only(&["project", "volume"])?;
     let mut backups: Vec<BackupRecord> = context.store.records(of_project(&query)).await?;
     backups.retain(|it| query.get("volume").is_none_or(|name| it.volume == name));
-    Ok(Json(BackupList { items: backups.iter().map(BackupRecord::view).collect() }))
+    Ok(Json(BackupList { items: backups.iter().map(|it| backup_view(&caller, it)).collect() }))
 }
 
 /// Starts a backup of a volume. Requires the operator role.
@@ -56,10 +56,10 @@ pub(super) async fn start(
     responses((status = OK, description = "The backup.", body = Backup)))]
 pub(super) async fn show(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<Backup>, ApiError> {
-    Ok(Json(find::<BackupRecord>(&context, "backup", &id).await?.view()))
+    Ok(Json(backup_view(&caller, &find(&context, "backup", &id).await?)))
 }
 
 /// Deletes a backup from its target, or cancels a running one. Requires the admin role.
@@ -119,11 +119,11 @@ pub(super) async fn delete_schedule(
     responses((status = OK, description = "The restores.", body = RestoreList)))]
 pub(super) async fn restores(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     query: Parameters,
 ) -> Result<Json<RestoreList>, ApiError> {
     let restores: Vec<RestoreRecord> = context.store.records(of_project(&query.only(&["project"])?)).await?;
-    Ok(Json(RestoreList { items: restores.iter().map(RestoreRecord::view).collect() }))
+    Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
 }
 
 /// Restores backups into new volumes and switches their services to them. Requires the operator role.
@@ -146,8 +146,8 @@ pub(super) async fn restore(
     responses((status = OK, description = "The restore.", body = Restore)))]
 pub(super) async fn show_restore(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<Restore>, ApiError> {
-    Ok(Json(find::<RestoreRecord>(&context, "restore", &id).await?.view()))
+    Ok(Json(restore_view(&caller, &find(&context, "restore", &id).await?)))
 }

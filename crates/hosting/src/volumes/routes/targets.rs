@@ -1,7 +1,7 @@
 //! Routes for backup targets and the backup key.
 
 use age::secrecy::ExposeSecret;
-use api::volumes::{BackupKey, BackupTarget, BackupTargetList, SERVER_TARGET, SetBackupTarget};
+use api::volumes::{BackupKey, BackupList, BackupTarget, BackupTargetList, SERVER_TARGET, SetBackupTarget};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -16,7 +16,7 @@ use super::find;
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
 use crate::volumes::target::{TargetRecord, is_plain};
-use crate::volumes::{backup, identity, invalid};
+use crate::volumes::{self, backup, identity, invalid};
 
 /// Lists backup targets.
 #[utoipa::path(get, path = "/backup-targets", operation_id = "list_backup_targets", tag = "services",
@@ -55,7 +55,7 @@ pub(super) async fn set(
         .probe(&context)
         .await
         .map_err(|error| invalid("location", format!("cannot use {}: {error}", target.location)))?;
-    let _changes = context.backups.changes.lock().await;
+    let changes = context.backups.changes.lock().await;
     let before = context.store.record::<TargetRecord>(&name).await?;
     if before.as_ref().is_some_and(|it| it.location != target.location) {
         require_no_backups(&context, &name).await?;
@@ -70,7 +70,27 @@ pub(super) async fn set(
         let retry = |it: &mut BackupRecord| std::mem::take(&mut it.retry_at) != 0;
         context.store.change_record(&backup.id, None, retry).await?;
     }
+    drop(changes);
+    volumes::scan::scan_or_warn(&context, &name).await;
     Ok(Json(target.view()))
+}
+
+/// Compares a target's files with the list of backups, and verifies those that differ. Requires the operator role.
+#[utoipa::path(post, path = "/backup-targets/{name}/scan", operation_id = "scan_backup_target", tag = "services",
+    params(("name" = String, Path, description = "The target's name.")),
+    responses((status = OK, description = "The backups that are being verified.", body = BackupList)))]
+pub(super) async fn scan(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<BackupList>, ApiError> {
+    caller.require(Role::Operator)?;
+    if name != SERVER_TARGET {
+        find::<TargetRecord>(&context, "backup target", &name).await?;
+    }
+    let started = volumes::scan::scan(&context, &name).await?;
+    context.store.record_action(caller.entry("backup-target.scan", format!("backup-target/{name}"))).await?;
+    Ok(Json(BackupList { items: started.iter().map(BackupRecord::view).collect() }))
 }
 
 /// Removes a target that no backup or schedule uses. Requires the admin role.
@@ -103,10 +123,10 @@ pub(super) async fn delete(
 
 async fn require_no_backups(context: &Context, name: &str) -> Result<(), ApiError> {
     let backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
-    match backups
-        .iter()
-        .find(|it| it.target == name && (it.is_restorable() || it.state == BackupState::Running))
-    {
+    match backups.iter().find(|it| {
+        it.target == name
+            && (it.is_restorable() || matches!(it.state, BackupState::Running | BackupState::Verifying))
+    }) {
         Some(backup) => {
             Err(ApiError::conflict(format!("{name} holds backups, such as {}; delete them first", backup.id)))
         }

@@ -30,6 +30,18 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
             })
         }
         TargetsVerb::Set(args) => set(&client(&args.connection, global)?, args).await,
+        TargetsVerb::Scan { name, output, connection } => {
+            let list = client(&connection, global)?.scan_backup_target(&name).await?;
+            let summary = || match list.items.len() {
+                0 => format!("backup-target/{} matches the list of backups", safe(&name)),
+                count => {
+                    format!("backup-target/{}: {count} to verify; see muster volumes backups", safe(&name))
+                }
+            };
+            output::value(output.format, &list, summary, || {
+                list.items.iter().map(|it| it.id.clone()).collect()
+            })
+        }
         TargetsVerb::Rm { name, consent, connection } => {
             let client = client(&connection, global)?;
             if agree(consent, &format!("Remove the backup target {}.", safe(&name)))? {

@@ -96,8 +96,9 @@ pub(super) async fn backup(
 /// A backup by its ID, or the latest one of `PROJECT/VOLUME`.
 async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
     let Some((project, volume)) = name.split_once('/') else { return Ok(client.backup(name).await?) };
-    let latest =
-        client.backups(Some(project), Some(volume)).await?.items.into_iter().find(|it| it.restorable);
+    let backups = client.backups(Some(project), Some(volume)).await?.items;
+    // The server refuses one that it is still verifying, which beats restoring older data unnoticed.
+    let latest = backups.into_iter().find(|it| it.restorable || it.state == "verifying");
     latest.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("{name:?} has no backup to restore; see muster volumes backups"))
     })

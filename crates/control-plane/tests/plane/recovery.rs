@@ -1,0 +1,139 @@
+//! Recovery from a lost host or server: backups, scans, fenced singletons and clones, also with outdated agents.
+
+use host_proto::join::{CONNECT_PATH, HOST_ID_HEADER};
+use host_proto::message::Facts;
+use host_proto::task::backup::{BACKUPS_PATH, XATTRS};
+use host_proto::task::{JOBS, Outcome, TaskResult};
+use host_proto::{ToAgent, ToServer};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use testkit::{Machine, Opening, SimHost, found, until_async};
+
+use crate::hosts::{Api, deployed, opened};
+use crate::world::World;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_that_waits_for_the_server_runs_only_where_the_agent_honours_that() {
+    const SERVICE: &str =
+        "services: {cron: {image: cron, x-muster: {singleton: true, wait_for_server: true}}}";
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let _outdated = api.live_host("h1").await;
+    let (_, refusal) = api.deploy(SERVICE).await;
+    assert!(refusal.to_string().contains("too old for this service"), "{refusal}");
+    let machine = Machine::named("h2");
+    let facts = Some(Facts { wait_for_server: true, ..machine.facts() });
+    let host =
+        opened(&world, &api.join(&machine).await, &machine, Opening { facts, ..Opening::default() }).await;
+    deployed(&api, SERVICE).await;
+    assert!(host.seen.lock().unwrap().last().replicas[0].wait_for_server);
+    world.stop().await;
+}
+
+fn opening(features: &[&str]) -> Opening {
+    Opening { features: features.iter().map(|it| (*it).to_owned()).collect(), ..Opening::default() }
+}
+
+async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
+    let backup = async || Some(api.call("GET", &format!("/backups/{id}"), None).await.1);
+    found(state, async || backup().await.filter(|it| it["state"] == state)).await
+}
+
+/// Deploys a volume on h1, backs it up on the server and returns the backup's ID.
+async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
+    let machine = Machine::named("h1");
+    let joined = api.join(&machine).await;
+    let token = joined.host_token.expose();
+    let mut host = SimHost::connect(world.console, token, &machine, opening(&[JOBS, XATTRS])).await;
+    let (uploaded, upload_done) = tokio::sync::oneshot::channel();
+    tokio::spawn(async move {
+        let job = loop {
+            let frame = host.next().await.unwrap();
+            match frame.body {
+                ToAgent::Job(job) => break job,
+                _ => host.obey(frame).await,
+            }
+        };
+        upload_done.await.unwrap();
+        let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest("archive"))));
+        let outcome = Outcome { digest, xattrs, ..Outcome::default() };
+        host.say(ToServer::JobResult(TaskResult { id: job.id, log_size: 0, outcome })).await;
+        host.live().await
+    });
+    until_async("the host", async || api.host("h1").await.in_sync).await;
+    deployed(api, "services: {db: {image: db, volumes: ['db.data:/data']}}\nvolumes: {db.data: {}}").await;
+    let (_, backup) =
+        api.call("POST", "/backups", Some(json!({ "project": "shop", "volume": "db.data" }))).await;
+    let id = backup["id"].as_str().unwrap();
+    let upload = reqwest::Client::new().put(format!("{}{BACKUPS_PATH}/{id}", world.url()));
+    upload.bearer_auth(token).body("archive").send().await.unwrap().error_for_status().unwrap();
+    uploaded.send(()).unwrap();
+    until_backup(api, id, "succeeded").await;
+    id.to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_backup_without_extended_attributes_is_restored_by_an_agent_that_would_drop_them() {
+    for xattrs in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let world = World::start(dir.path()).await;
+        let api = Api::of(&world).await;
+        let (id, outdated) = (back_up(&world, &api, xattrs).await, Machine::named("h2"));
+        let _host = opened(&world, &api.join(&outdated).await, &outdated, opening(&[JOBS])).await;
+        let restore = json!({ "backups": [id], "host": "h2", "dry_run": true });
+        let (status, answer) = api.call("POST", "/restores", Some(restore)).await;
+        assert_eq!(answer.to_string().contains("extended attributes"), xattrs, "{answer}");
+        assert_eq!(status, if xattrs { StatusCode::CONFLICT } else { StatusCode::CREATED });
+        world.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_lists_an_unknown_backup_file_and_follows_a_known_one_that_goes_and_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let (api, admin) = (Api::of(&world).await, world.admin().await);
+    let id = back_up(&world, &api, false).await;
+    let known = admin.backup(&id).await.unwrap();
+    let other = known.location.replace(&id, "bak_1");
+    std::fs::rename(&known.location, &other).unwrap();
+    std::fs::write(known.location.replace(&id, "bak_2"), "not encrypted").unwrap();
+    admin.scan_backup_target("server").await.unwrap();
+    assert_eq!(until_backup(&api, &id, "missing").await["restorable"], false);
+    until_backup(&api, "bak_2", "failed").await;
+    let new = until_backup(&api, "bak_1", "succeeded").await;
+    assert_eq!([&new["volume"], &new["host"], &new["mode"]], ["db.data", "h1", "stop"]);
+    assert_eq!(new["sha256"], json!(known.sha256));
+    assert_eq!(admin.scan_backup_target("server").await.unwrap().items, []);
+    std::fs::copy(&other, &known.location).unwrap();
+    admin.scan_backup_target("server").await.unwrap();
+    until_backup(&api, &id, "succeeded").await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invalid_token_is_called_a_duplicate_only_while_its_host_is_connected() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let (_, joined, host) = api.live_host("h1").await;
+    let is_duplicate = async || {
+        let request = reqwest::Client::new().get(format!("{}{CONNECT_PATH}", world.url()));
+        let answer = request
+            .bearer_auth("expired")
+            .header(HOST_ID_HEADER, joined.host_id.as_str())
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
+        answer.text().await.unwrap().contains("duplicate_host")
+    };
+    assert!(is_duplicate().await);
+    let (_, mesh) = api.call("GET", "/mesh", None).await;
+    assert!(mesh["hosts"][0]["problems"].to_string().contains("a clone at 127.0.0.1"), "{mesh}");
+    api.gone("h1", host).await;
+    assert!(!is_duplicate().await);
+    world.stop().await;
+}

@@ -1,0 +1,27 @@
+//! A backup file describes itself, for a server that was restored without its record. The record precedes the host's
+//! stream as a skippable zstd frame (RFC 8878, section 3.1.2), which decompressors ignore. Older files have none.
+
+use std::io::{self, Cursor, Read};
+
+use super::records::BackupRecord;
+
+const MAGIC: [u8; 4] = 0x184D_2A5B_u32.to_le_bytes();
+const MAX_SIZE: u32 = 1 << 20;
+
+pub(super) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
+    let json = serde_json::to_vec(backup)?;
+    let size = u32::try_from(json.len()).map_err(io::Error::other)?;
+    Ok([&MAGIC[..], &size.to_le_bytes(), &json].concat())
+}
+
+/// Splits a decrypted file into its manifest and the stream that the host sent.
+pub(super) fn split(mut plain: impl Read) -> io::Result<(Option<BackupRecord>, impl Read)> {
+    let (mut start, mut manifest) = (Vec::new(), None);
+    plain.by_ref().take(8).read_to_end(&mut start)?;
+    if let Some(size) = start.strip_prefix(&MAGIC).and_then(|size| size.try_into().ok()) {
+        let size = u32::from_le_bytes(size).min(MAX_SIZE);
+        manifest = Some(serde_json::from_reader(plain.by_ref().take(size.into()))?);
+        start.clear();
+    }
+    Ok((manifest, Cursor::new(start).chain(plain)))
+}

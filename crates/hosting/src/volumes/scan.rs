@@ -1,0 +1,288 @@
+//! Keeps the list of backups true to the targets, above all after the server was restored from an older backup.
+//! A listing only raises doubts: a file is read before its backup is called succeeded or missing. Nothing is deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use api::volumes::{BackupMode, SERVER_TARGET};
+use model::hosting::ProjectWorld;
+use server_base::blobs::s3::describe;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::hosting::backups::Filter;
+
+use super::backup::{plain, target_location};
+use super::records::{BackupRecord, BackupState};
+use super::target::{TargetRecord, is_plain, remote};
+use super::{changed, transfer};
+use crate::Context;
+
+const EVERY: Duration = Duration::from_hours(1);
+const FIRST_RETRY: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// What a target holds.
+#[derive(Default)]
+struct Listing {
+    target: String,
+    location: String,
+    is_bucket: bool,
+    /// Sizes by key.
+    files: BTreeMap<String, u64>,
+    /// The files on the server's disk, where uploads wait.
+    local: BTreeMap<String, u64>,
+}
+
+/// Scans all targets at once, and then periodically.
+pub(super) async fn run(context: &Context) {
+    let mut retry = FIRST_RETRY;
+    loop {
+        let targets = context.store.records::<TargetRecord>(Filter::Project(None)).await;
+        let mut complete = targets.is_ok();
+        for name in targets.iter().flatten().map(|it| it.name.as_str()).chain([SERVER_TARGET]) {
+            complete &= scan_or_warn(context, name).await;
+        }
+        tokio::time::sleep(if complete { EVERY } else { retry }).await;
+        retry = if complete { FIRST_RETRY } else { EVERY.min(retry * 2) };
+    }
+}
+
+/// Returns whether the scan worked.
+pub(super) async fn scan_or_warn(context: &Context, target: &str) -> bool {
+    scan(context, target).await.inspect_err(|error| tracing::warn!("{}", error.detail())).is_ok()
+}
+
+/// Compares a target with the records. Returns the backups that are verified as a result.
+pub(super) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRecord>, ApiError> {
+    let known: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
+    let (record, location) = (context.store.record(target).await?, target_location(context, target).await?);
+    let listing = tokio::time::timeout(LIST_TIMEOUT, list(context, record))
+        .await
+        .unwrap_or_else(|_| Err("timed out".to_owned()))
+        .map_err(|error| ApiError::conflict(format!("cannot scan backup target {target}: {error}")))?;
+    let mut started = Vec::new();
+    for (before, backup) in doubts(&known, &Listing { target: target.to_owned(), location, ..listing }) {
+        let _changes = context.backups.changes.lock().await;
+        // One that changed during the listing is left to the next scan.
+        if context.store.record::<BackupRecord>(&backup.id).await?.map(|it| it.state) == before {
+            context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+            changed(context, &backup.project);
+            started.push(backup);
+        }
+    }
+    Ok(started)
+}
+
+async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing, String> {
+    let directory = context.backups.directory.clone();
+    let local = tokio::task::spawn_blocking(move || list_directory(&directory, "")).await;
+    let local = local.map_err(describe)?.map_err(describe)?;
+    let (is_bucket, files) = match remote(context, target, "")? {
+        Some(prefix) => (true, prefix.list().await.map_err(describe)?.into_iter().collect()),
+        None => (false, local.clone()),
+    };
+    Ok(Listing { is_bucket, files, local, ..Listing::default() })
+}
+
+/// The files at the depth of a key.
+fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
+    let mut files = BTreeMap::new();
+    for entry in match root.join(prefix).read_dir() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
+        entries => entries?,
+    } {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let key = format!("{prefix}{name}");
+        match root.join(&key).metadata() {
+            Ok(found) if found.is_file() => files.extend([(key, found.len())]),
+            Ok(found) if found.is_dir() && is_plain(&name) && prefix.matches('/').count() < 2 => {
+                files.extend(list_directory(root, &format!("{key}/"))?);
+            }
+            _ => {}
+        }
+    }
+    Ok(files)
+}
+
+/// The backups to verify, each with its state so far. Pure.
+fn doubts(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>, BackupRecord)> {
+    let size = |it: &BackupRecord| listing.files.get(&it.key).copied();
+    let is_doubtful = |it: &&BackupRecord| match it.state {
+        BackupState::Succeeded => {
+            it.target == listing.target && size(it) != it.file.as_ref().map(|it| it.size)
+        }
+        BackupState::Uploading => it.target == listing.target && !listing.local.contains_key(&it.key),
+        BackupState::Missing => size(it).is_some(),
+        // Only whole backups reach a bucket, but a crash can leave a failed one on the server's disk.
+        BackupState::Failed => {
+            size(it).is_some()
+                && size(it) != it.scanned_size
+                && (listing.is_bucket || it.scanned_size.is_some())
+        }
+        BackupState::Running | BackupState::Verifying | BackupState::Deleting => false,
+    };
+    let ids: BTreeSet<_> = known.iter().map(|it| &it.id).collect();
+    let found = listing.files.keys().filter_map(|key| from_key(key)).filter(|it| !ids.contains(&it.id));
+    let doubtful = known.iter().filter(is_doubtful).map(|it| (Some(it.state), it.clone()));
+    let verifying = |backup: BackupRecord| BackupRecord {
+        state: BackupState::Verifying,
+        target: listing.target.clone(),
+        location: format!("{}/{}", listing.location, backup.key),
+        scanned_size: size(&backup),
+        error: None,
+        failures: 0,
+        retry_at: 0,
+        ..backup
+    };
+    doubtful.chain(found.map(|it| (None, it))).map(|(state, backup)| (state, verifying(backup))).collect()
+}
+
+/// What a key says about a backup. It is not marked as scheduled, so retention never deletes it.
+fn from_key(key: &str) -> Option<BackupRecord> {
+    let [project, volume, name] = key.split('/').collect::<Vec<_>>()[..] else { return None };
+    let (time, rest) = name.split_once("Z-")?;
+    let (id, mode) = match rest.split_once('.')? {
+        // Nothing says that its containers were stopped.
+        (id, "tar.zst.age") => (id, BackupMode::Live),
+        (id, "dump.zst.age") => (id, BackupMode::Dump),
+        _ => return None,
+    };
+    if !(id.starts_with("bak_") && time.len() == 15 && [project, volume, time, id].into_iter().all(is_plain))
+    {
+        return None;
+    }
+    let time = format!("{}-{}-{}:{}:{}Z", &time[..4], &time[4..6], &time[6..11], &time[11..13], &time[13..]);
+    Some(BackupRecord {
+        id: id.to_owned(),
+        project: project.to_owned(),
+        volume: volume.to_owned(),
+        mode,
+        key: key.to_owned(),
+        created_by: "scan".to_owned(),
+        created_at: clock::parse(&time)?.0,
+        ..BackupRecord::default()
+    })
+}
+
+/// The name of a backup's volume. One without a manifest, and so without a host, has only the spelling in its key.
+pub(super) fn volume_name(world: &ProjectWorld, backup: &BackupRecord) -> String {
+    let names = world.volumes.iter().map(|it| &it.spec.name);
+    let alike: BTreeSet<_> =
+        names.filter(|it| backup.host.is_empty() && plain(it) == backup.volume).collect();
+    alike.first().copied().filter(|_| alike.len() == 1).unwrap_or(&backup.volume).clone()
+}
+
+/// Reads a backup's file and records the result. After an error, it is tried again.
+pub(super) async fn verify(
+    context: &Context,
+    backup: &BackupRecord,
+    target: Option<TargetRecord>,
+) -> Result<(), String> {
+    let opened = match remote(context, target, &backup.key)? {
+        Some(object) => object.read(None).await,
+        None => transfer::read_local(context, backup).await,
+    };
+    let mut backup = backup.clone();
+    let verdict = match opened {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err((BackupState::Missing, format!("its file is not at {}", backup.target)))
+        }
+        opened => {
+            let chunks = opened.map_err(describe)?;
+            let identity = super::identity(context).await.map_err(|error| error.detail().to_owned())?;
+            let read = tokio::task::spawn_blocking(move || transfer::inspect(chunks, &identity));
+            match read.await.map_err(describe)?.map_err(describe)? {
+                Ok((file, manifest)) if backup.file.as_ref().is_none_or(|known| *known == file) => {
+                    backup.file = Some(file);
+                    Ok(manifest)
+                }
+                Ok(_) => Err((BackupState::Failed, "its file was replaced: checksum mismatch".to_owned())),
+                Err(error) => Err((
+                    BackupState::Failed,
+                    format!("its file is corrupt or has another server's key: {error}"),
+                )),
+            }
+        }
+    };
+    (backup.state, backup.error) = (BackupState::Succeeded, None);
+    backup.finished_at.get_or_insert(clock::now().0);
+    match verdict {
+        Ok(Some(manifest)) if backup.host.is_empty() => {
+            let BackupRecord { volume, host, mode, service, restore_command, xattrs, created_by, .. } =
+                manifest;
+            backup =
+                BackupRecord { volume, host, mode, service, restore_command, xattrs, created_by, ..backup };
+        }
+        Ok(_) => {
+            if let Some(world) = context.store.project(&backup.project).await.map_err(describe)? {
+                backup.volume = volume_name(&world, &backup);
+            }
+        }
+        Err((state, error)) => {
+            tracing::warn!(
+                backup = backup.id,
+                "a backup of {}/{} is unusable: {error}",
+                backup.project,
+                backup.volume
+            );
+            (backup.state, backup.error) = (state, Some(error));
+        }
+    }
+    let id = backup.id.clone();
+    let end =
+        move |it: &mut BackupRecord| std::mem::replace(it, backup.clone()).state == BackupState::Verifying;
+    context.store.change_record(&id, None, end).await.map(drop).map_err(describe)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::records::BackupFile;
+    use super::*;
+
+    fn key(id: &str) -> String {
+        format!("shop/data/20260302T091407Z-bak_{id}.tar.zst.age")
+    }
+
+    #[test]
+    fn a_scan_verifies_unknown_absent_resized_and_returned_files_and_nothing_else() {
+        use BackupState::{Deleting, Failed, Missing, Running, Succeeded, Uploading};
+        // The record's state and target, the file's size at the target, and whether it is verified.
+        let cases = [
+            (None, "s3", Some(7), true),
+            (Some(Succeeded), "s3", Some(7), false),
+            (Some(Succeeded), "s3", Some(6), true),
+            (Some(Succeeded), "s3", None, true),
+            (Some(Succeeded), "other", None, false),
+            (Some(Uploading), "s3", Some(7), true),
+            (Some(Missing), "other", Some(7), true),
+            (Some(Missing), "s3", None, false),
+            (Some(Failed), "s3", Some(7), true),
+            (Some(Failed), "s3", None, false),
+            (Some(Running), "s3", Some(7), false),
+            (Some(Deleting), "s3", Some(7), false),
+        ];
+        for (state, target, size, verified) in cases {
+            let file = Some(BackupFile { content_digest: String::new(), sha256: String::new(), size: 7 });
+            let record =
+                |state| BackupRecord { state, target: target.into(), file, ..from_key(&key("1")).unwrap() };
+            let files = size.map(|size| (key("1"), size)).into_iter().collect();
+            let listing = Listing { target: "s3".into(), is_bucket: true, files, ..Listing::default() };
+            let doubts = doubts(&Vec::from_iter(state.map(record)), &listing);
+            assert_eq!(doubts.len(), usize::from(verified), "{state:?} at {target} with size {size:?}");
+            assert!(doubts.iter().all(|(before, it)| *before == state && it.target == "s3" && !it.scheduled));
+        }
+    }
+
+    #[test]
+    fn only_the_keys_of_backups_are_recognised() {
+        assert_eq!(from_key(&key("1")).unwrap().view().created_at[..19], *"2026-03-02T09:14:07");
+        let good = key("1");
+        for (part, other) in
+            [("shop/", ""), ("shop", "a/b"), ("shop", ".."), ("0302", "1302"), ("07Z", "éZ"), (".age", "")]
+        {
+            assert!(from_key(&good.replace(part, other)).is_none(), "{other}");
+        }
+    }
+}
