@@ -1,7 +1,7 @@
 //! The difference of two sets of files: of their lines, and of what it means to a Collector. Secrets are masked in
 //! both, and that two secrets differ is shown all the same.
 
-use crate::redact::redact_file;
+use crate::redact::{AliasedSecrets, redact_file};
 
 use super::files::{ConfigFile, ConfigFiles};
 
@@ -114,7 +114,10 @@ impl LineKind {
 
 /// What differs between two sets of files.
 pub fn diff(from: &ConfigFiles, to: &ConfigFiles) -> Difference {
-    Difference { files: files(from.as_slice(), to.as_slice()), changes: meaning::changes(from, to) }
+    let aliased = AliasedSecrets::of(from.iter().chain(to).map(|file| file.body.as_str()));
+    let mut changes = meaning::changes(from, to);
+    changes.iter_mut().for_each(|change| aliased.mask(&mut change.detail));
+    Difference { files: files(from.as_slice(), to.as_slice()), changes }
 }
 
 fn files(from: &[ConfigFile], to: &[ConfigFile]) -> Vec<FileDifference> {

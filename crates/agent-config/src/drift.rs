@@ -15,7 +15,7 @@ use super::collector::{has_sections, is_template};
 use super::files::{ConfigFile, ConfigFiles, Format};
 use super::show::{MAX_SHOWN, masked, path_text};
 use crate::document;
-use crate::redact::MASK;
+use crate::redact::{AliasedSecrets, MASK};
 
 mod report;
 mod scalar;
@@ -62,7 +62,7 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
     }
     let contents = offered.iter().all(|file| file.name.contains('/')).then(|| Contents::of(offered));
     if let Some(contents) = contents.filter(|it| it.refusal(true).is_none() && it.refusal(false).is_some()) {
-        return resources(offered, &contents, effective);
+        return resources(offered, &contents, effective).map(|drifts| shown(drifts, offered, effective));
     }
     let mut drifts = Vec::new();
     // With `reports_raw_config` a Collector adds its configuration as written, which shows more.
@@ -80,8 +80,23 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
         }
     }
     drifts.extend(plain_files(offered, effective));
+    Some(shown(drifts, offered, effective))
+}
+
+/// The first drifts, without the secrets that reach them through YAML aliases.
+fn shown(
+    mut drifts: Vec<Drift>,
+    offered: &ConfigFiles,
+    effective: &BTreeMap<String, AgentConfigFile>,
+) -> Vec<Drift> {
     drifts.truncate(MAX_DRIFTS);
-    Some(drifts)
+    if !drifts.is_empty() {
+        let reported = effective.values().filter_map(|file| std::str::from_utf8(&file.body).ok());
+        let aliased = AliasedSecrets::of(offered.iter().map(|file| file.body.as_str()).chain(reported));
+        let shown = drifts.iter_mut().flat_map(|it| it.effective.iter_mut().chain([&mut it.offered]));
+        shown.for_each(|text| aliased.mask(text));
+    }
+    drifts
 }
 
 /// The drift of an OpAMP Bridge. Only `spec` counts, since the Bridge keeps the metadata of an existing resource.
@@ -104,7 +119,6 @@ fn resources(
         Comparison { drifts: &mut drifts, path, has_defaults: true }
             .documents(given.as_deref(), runs.as_deref());
     }
-    drifts.truncate(MAX_DRIFTS);
     Some(drifts)
 }
 

@@ -175,6 +175,15 @@ impl ConfigFiles {
         AgentConfigMap { config_map: config_map.collect() }
     }
 
+    /// The same files with their secrets masked.
+    pub fn redacted(&self) -> Self {
+        let mut masked = self.clone();
+        for file in &mut masked.0 {
+            file.body = crate::redact::redact_file(&file.content_type, &file.body).text;
+        }
+        masked
+    }
+
     /// The hash that agents report for them (CFG-21).
     pub fn hash(&self) -> Bytes {
         config_hash(&self.to_wire())

@@ -4,12 +4,14 @@
 //!
 //! `lines` reads YAML's block style, `flow` its flow style and JSON, `xml` tags, `directives` lines of other forms,
 //! [`names`] says which keys are secret, and `anywhere` is the net below them: what gives a secret away wherever it
-//! stands. Junk is never an error. Not found: secrets under keys that do not sound like one.
+//! stands, and `aliases` follows YAML aliases to their anchors. Junk is never an error.
+//! Not found: secrets under keys that do not sound like one.
 
 use std::ops::Range;
 
 use crate::secret::leading_reference;
 
+mod aliases;
 mod anywhere;
 mod directives;
 mod flow;
@@ -43,7 +45,7 @@ pub fn redact_file(content_type: &str, text: &str) -> Redacted {
     let mut marks = marks(text, false);
     let content_type = content_type.to_ascii_lowercase();
     if !content_type.is_empty() && !content_type.contains("yaml") && !content_type.contains("json") {
-        directives::scan(text, &mut marks);
+        marks.include(&normalize(text), directives::scan);
     }
     marks.apply()
 }
@@ -72,11 +74,53 @@ pub fn abbreviate(text: &str, limit: usize) -> String {
 }
 
 fn marks(text: &str, is_message: bool) -> Marks<'_> {
-    let mut marks = Marks::new(text);
-    lines::scan(text, is_message, &mut marks);
-    xml::scan(text, &mut marks);
-    anywhere::scan(text, &mut marks);
+    let scan = |text: &str, marks: &mut Marks<'_>| {
+        lines::scan(text, is_message, marks);
+        aliases::scan(text, marks);
+        xml::scan(text, marks);
+        anywhere::scan(text, marks);
+    };
+    let (mut marks, normal) = (Marks::new(text), normalize(text));
+    marks.include(&normal, scan);
+    // These end a line in YAML 1.1, which Go reads, and not in YAML 1.2.
+    if normal.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
+        marks.include(&normal.replace('\u{85}', " \n").replace(['\u{2028}', '\u{2029}'], "  \n"), scan);
+    }
     marks
+}
+
+/// Turns a lone CR, a byte order mark and the space after `---` into line feeds. Byte offsets do not change.
+fn normalize(text: &str) -> String {
+    let text = text.replace("\r\n", " \n").replace('\r', "\n").replace('\u{feff}', "\n\n\n");
+    format!("\n{text}").replace("\n--- ", "\n---\n").split_off(1)
+}
+
+/// Values that are secret only because of where an alias uses them. A parsed document has lost that link.
+pub(crate) struct AliasedSecrets(Vec<String>);
+
+impl AliasedSecrets {
+    pub(crate) fn of<'a>(texts: impl Iterator<Item = &'a str>) -> Self {
+        let mut prefixes = Vec::new();
+        for text in texts.filter(|text| text.contains('&')).map(normalize) {
+            let mut marks = Marks::new(&text);
+            lines::scan(&text, false, &mut marks);
+            let direct = marks.places.len();
+            aliases::scan(&text, &mut marks);
+            // A value is shown shortened, and with other escapes than in its file.
+            let parts = marks.places[direct..].iter().filter_map(|place| {
+                text[place.clone()].split(['\\', '"', '\'', '\t']).find(|part| !part.is_empty())
+            });
+            prefixes.extend(parts.map(|part| part.chars().take(12).collect()));
+        }
+        Self(prefixes)
+    }
+
+    /// Masks all of `shown` if it contains one of them.
+    pub(crate) fn mask(&self, shown: &mut String) {
+        if self.0.iter().any(|prefix| shown.contains(prefix)) {
+            MASK.clone_into(shown);
+        }
+    }
 }
 
 /// The places to mask. They may overlap; a place of several lines is masked line by line.
@@ -88,6 +132,13 @@ struct Marks<'t> {
 impl<'t> Marks<'t> {
     fn new(text: &'t str) -> Self {
         Self { text, places: Vec::new() }
+    }
+
+    /// Adds what `scan` finds in a copy of the text that has the same byte offsets.
+    fn include(&mut self, copy: &str, scan: impl Fn(&str, &mut Marks<'_>)) {
+        let mut found = Marks::new(copy);
+        scan(copy, &mut found);
+        self.places.append(&mut found.places);
     }
 
     /// Marks a place, without the blanks around each of its lines. A secret reference is not a secret and stays.

@@ -30,10 +30,16 @@ fn pairs(text: &str, marks: &mut Marks<'_>) {
             _ => is_quoted,
         };
         let is_query = matches!(name, "key" | "code" | "p") && text[..at - name.len()].ends_with(['?', '&']);
+        // `--set=exporters::otlp::headers::name=value`
+        let path = bytes[..at].iter().rev().take(256).take_while(|it| is_name_byte(it) || b":/".contains(it));
+        let is_secret_path = *byte == b'=' && {
+            let path = &text[at - path.count()..at];
+            path.contains("::") && names::is_secret(path)
+        };
         if let Some(place) = header_list(text, name, at + 1) {
             done = place.end;
             marks.add(place);
-        } else if is_pair && (is_query || names::is_secret(name)) {
+        } else if is_pair && (is_query || is_secret_path || names::is_secret(name)) {
             value_after(text, at + 1, marks);
         }
     }
@@ -177,7 +183,7 @@ pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> us
     place.end
 }
 
-/// `scheme://user:password@host`.
+/// `scheme://user:password@host` and `scheme://token@host`.
 fn urls(text: &str, marks: &mut Marks<'_>) {
     for (at, separator) in text.match_indices("://") {
         let start = at + separator.len();
@@ -186,13 +192,21 @@ fn urls(text: &str, marks: &mut Marks<'_>) {
         let rest = &rest[..rest.find("://").unwrap_or(rest.len())];
         let length = rest.find(|c: char| c.is_whitespace() || "\"'<>`".contains(c)).unwrap_or(rest.len());
         let Some(end) = rest[..length].rfind('@') else { continue };
-        let Some(colon) = rest[..end].find(':') else {
-            // A token in place of the user name, as in a Sentry DSN.
-            if end >= 16 && !rest[..end].contains(['/', '?']) {
-                marks.add(start..start + end);
+        let authority = rest[..length].split(['/', '?', '#']).next().unwrap_or_default();
+        if let Some((userinfo, _)) = authority.rsplit_once('@') {
+            let (user, password) = match userinfo.split_once(':') {
+                Some(_) if userinfo.starts_with("${") && userinfo.find('}') == Some(userinfo.len() - 1) => {
+                    (userinfo, "")
+                }
+                pair => pair.unwrap_or((userinfo, "")),
+            };
+            // Without a real password, the user name is the credential.
+            if matches!(password, "" | "x" | "X" | "x-oauth-basic" | "api_token") && user != "git" {
+                marks.add(start..start + userinfo.len());
+                continue;
             }
-            continue;
-        };
+        }
+        let Some(colon) = rest[..end].find(':') else { continue };
         let password = &rest[colon + 1..end];
         // A port and a path that has an @ in it: host:8080/path@2
         let port = password.split('/').next().unwrap_or_default();

@@ -161,6 +161,8 @@ impl Lines<'_, '_, '_> {
     /// Reads what stands on a line after its marks. Returns where it ended, which can be lines below.
     fn content(&mut self, at: usize, end: usize, column: usize, is_item: bool) -> usize {
         let (sink, pairs) = self.around();
+        let bare = skip_properties(self.text, at, end);
+        let at = if self.text[bare..end].starts_with(['{', '[']) { bare } else { at };
         if let Some((key, value)) = key(self.text, at, end) {
             let name = &self.text[key];
             let is_prose = self.is_message && (name.contains(' ') || name.contains("::"));
@@ -357,7 +359,7 @@ fn explicit_name(text: &str) -> String {
 }
 
 /// Skips tags and anchors before a value: `!!binary`, `&name`.
-fn skip_properties(text: &str, at: usize, end: usize) -> usize {
+pub(super) fn skip_properties(text: &str, at: usize, end: usize) -> usize {
     let mut at = at;
     while text[at..end].starts_with(['!', '&']) {
         let rest = &text[at..end];

@@ -221,10 +221,26 @@ pub enum Secrecy {
     All,
 }
 
-/// What a key's name says of its value.
+/// What a key's name says of its value. The Collector reads `a::b::c` as nested keys.
 pub fn secrecy(name: &str) -> Secrecy {
+    let dotted = || name.rsplit_once('.').filter(|(parent, _)| parent.ends_with("headers"));
+    let Some((above, last)) = name.rsplit_once("::").or_else(dotted) else { return secrecy_of_key(name) };
+    if above.split("::").any(|key| secrecy_of_key(key) == Secrecy::All)
+        || (holds_headers(above) && !is_harmless_header(last))
+        || (holds_key(above) && last.eq_ignore_ascii_case("key"))
+    {
+        return Secrecy::All;
+    }
+    secrecy_of_key(last)
+}
+
+fn secrecy_of_key(name: &str) -> Secrecy {
     if name.len() > 256 {
         return Secrecy::None;
+    }
+    // A YAML alias can stand for any name.
+    if name.strip_prefix('*').is_some_and(|alias| alias.starts_with(char::is_alphanumeric)) {
+        return Secrecy::Scalar;
     }
     let plain = plain(name);
     let is_otel_headers = plain.starts_with("otel") && plain.ends_with("headers");
@@ -276,7 +292,8 @@ fn plain(name: &str) -> String {
 
 /// Whether headers or environment variables stand below this key.
 pub fn holds_headers(key: &str) -> bool {
-    let plain = plain(&key[..key.floor_char_boundary(64)]);
+    let key = &key[key.ceil_char_boundary(key.len().saturating_sub(64))..];
+    let plain = plain(key.rsplit_once("::").map_or(key, |(_, last)| last));
     plain.ends_with("headers") || HOLDERS.contains(&plain.as_str())
 }
 

@@ -171,7 +171,7 @@ fn s18_keys_with_an_equals_sign_are_masked() {
 
 #[test]
 fn s18_secrets_that_show_by_themselves_are_masked_under_any_key() {
-    check("url: postgres://me:«p@ss/w»@db:5432/x\nother: https://host:8080/a@b\nthird: https://me@host/\n");
+    check("url: postgres://me:«p@ss/w»@db:5432/x\nother: https://host:8080/a@b\nthird: https://«me»@host/\n");
     check("brokers: amqp://a:5672,amqp://me:«pw»@b:5672\n");
     check("note: 'Bearer «abcdef0123456789»'\nplain: bearer of news\n");
     check(
@@ -257,6 +257,79 @@ fn a_message_loses_its_secrets_and_keeps_its_cause() {
     ] {
         check_with(redact_message, text);
     }
+}
+
+#[test]
+fn a_flattened_key_is_masked_like_nested_keys() {
+    for key in [
+        "exporters::otlp::headers::x-api-key",
+        "exporters::otlphttp/a-name-that-makes-the-whole-key-longer-than-64-bytes::headers::x-team",
+        "exporters::datadog::api::key",
+        "receivers::sqlquery::datasource",
+        "extensions::a::credentials::file",
+        "exporters.otlp.headers.x-team",
+    ] {
+        check(&format!("{key}: «S»\nnext: kept\n"));
+        check(&format!("{{\"{key}\": \"«S»\", \"next\": \"kept\"}}"));
+        check(&format!("args: [--set={key}=«S»]\n"));
+    }
+    check("exporters::otlp::headers:\n  x-team: «S»\n  accept: kept\nexporters::otlp::endpoint: kept\n");
+    check("a::headers::accept: kept\ndeployment.environment.name: kept\n");
+}
+
+#[test]
+fn an_anchored_value_is_masked_if_an_alias_uses_it_as_a_secret() {
+    check("x-a: &k «S»\nx-b: &other kept\ntoken: «*k»\nname: *other\n");
+    check("a: &k \"«S»\" # note\nb: {password: «*k»}\n");
+    check("a: {b: &k «S», c: kept}\nd: [&l «T», kept]\ntokens: [«*k», «*l»]\n");
+    check("a:\n  - &k «S»\n  - kept\nb: &l !!str |\n  «one»\n  «two»\nc: kept\ntoken: «*k»\nsecret: «*l»\n");
+    check("a: &h\n  x-team: «S»\n  accept: kept\nb: kept\nc:\n  headers: *h\n");
+    check("a: &h {x-team: «S»}\nheaders:\n  <<: «*h»\n");
+    check("a: &k «S»\nb: &m\n  c: «*k»\ncredentials: «*m»\n");
+    check("a: &d\n  key: «S»\n  site: kept\napi:\n  <<: *d\n");
+    check("a: &k «S»\n# b: &k\nenv:\n- name: X\n  value: «*k»\n");
+    check("a: &n Authorization\nb:\n- name: *n\n  value: «S»\n");
+    check("headers:\n- &h {name: x-team, value: «S»}\n");
+    check("a: &t {insecure: true, ca_file: kept}\ntls: *t\nurl: http://a/?b=1&c=2\nglob: '*c'\n");
+}
+
+#[test]
+fn a_user_name_without_a_password_is_masked_in_a_url() {
+    for userinfo in ["S", "S:", "S:x-oauth-basic", "S%40x"] {
+        check(&format!("endpoint: https://«{userinfo}»@otlp.example.org:4318/a@b\n"));
+    }
+    check("a: ssh://git@host/repo\nb: https://${secret:A}@host\nc: https://host/a@b\n");
+}
+
+#[test]
+fn line_ends_and_document_marks_hide_nothing() {
+    let text = "a: &k «S»\nheaders:\n  x-team: «T»\ntoken: «*k»\npassword: |\n  «U»\nnext: kept\n";
+    for end in ["\r", "\r\n"] {
+        check(&text.replace('\n', end));
+    }
+    for end in ["\u{85}", "\u{2028}", "\u{2029}"] {
+        let masked = redact(&text.replace(['«', '»'], "").replace('\n', end)).text;
+        assert!(!masked.contains(['S', 'T', 'U']), "{masked}");
+    }
+    for start in ["\u{feff}", "--- ", "\u{feff}--- !!map "] {
+        check(&format!("{start}{{headers: {{x-team: «S»}}, next: kept}}\n"));
+    }
+    assert_eq!(redact_file("text/plain", "port 1\rrequirepass S\r").text, "port 1\rrequirepass <redacted>\r");
+}
+
+#[test]
+fn an_aliased_secret_is_masked_in_diffs_and_drift() {
+    let files = |secret: &str| {
+        let body = format!(
+            "receivers: {{b: }}\nexporters:\n  a:\n    note: &k {secret}\n    token: *k\n\
+             service: {{pipelines: {{logs: {{receivers: [b], exporters: [a]}}}}}}\n"
+        );
+        crate::ConfigFiles::try_new([crate::ConfigFile::new("a.yaml", None, body)]).unwrap()
+    };
+    let (old, new) = (files("hidden-1"), files("hidden-2"));
+    let (diff, drift) = (crate::diff(&old, &new), crate::drift(&old, &new.to_wire()).unwrap());
+    assert!(!diff.changes.is_empty() && !drift.is_empty(), "{diff:?} {drift:?}");
+    assert!(!format!("{diff:?} {drift:?}").contains("hidden"), "{diff:?} {drift:?}");
 }
 
 #[test]
@@ -414,12 +487,19 @@ proptest! {
 
     #[test]
     fn s18_any_junk_keeps_its_lines(
-        text in "([\\[\\]{}:,\"'#|>=\\\\ \n-]|password|name|value|token|Authorization|://|@|é|\u{a0}|-----BEGIN |PRIVATE KEY-----){0,40}"
+        text in "([\\[\\]{}:,\"'#|>=\\\\ \n-]|password|name|value|token|&a|\\*a|\r|::|Authorization|://|@|é|\u{a0}|-----BEGIN |PRIVATE KEY-----){0,40}"
     ) {
         let once = redact(&text).text;
         prop_assert_eq!(text.lines().count(), once.lines().count());
         redact(&once);
 redact_message(&text);
+    }
+
+    #[test]
+    fn any_arrangement_of_anchors_and_aliases_keeps_its_lines(
+        text in "(a: &a| &a|token: \\*a|headers: \\*a|api: |\\*a|\n|\n |\r|- |[\\[\\]{},\"'#|\\\\ é]|x: y|\u{2028}|\u{feff}){0,30}"
+    ) {
+        prop_assert_eq!(text.matches('\n').count(), redact(&text).text.matches('\n').count());
     }
 
     #[test]
@@ -452,6 +532,10 @@ fn s18_a_large_hostile_text_takes_linear_time() {
         "eyJ.",
         "--",
         "a:b@",
+        "a: &a\n token: *a\n",
+        "[&a ",
+        "&a token: *a ",
+        "a::",
         "pwd={",
         "headers: [{",
         "headers:\n - a: b\n",
