@@ -249,10 +249,10 @@ export const serviceCases = [
     await summary(page, 'Deployment 7 of shop is done: 3 services changed.');
   }],
 
-  ['a viewer sees plans and is told why nothing can be deployed', async (page, server) => {
+  ['a viewer is told why nothing can be planned or deployed', async (page, server) => {
     await signInTo(page, server, '/deploy?project=shop', 'viewer');
     await write(page, 'services:\n  web:\n    image: nginx:1.30\n');
-    await page.getByText('image nginx:1.29 → nginx:1.30').waitFor();
+    await page.getByText('Plans require the operator role.').waitFor();
     await page.getByText('Requires the operator role; your role is viewer.').first().waitFor();
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Scale' }).and(page.locator(':disabled')).waitFor();

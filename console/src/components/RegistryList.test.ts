@@ -14,6 +14,7 @@ afterEach(() => {
 test('it needs all three, and what the server refuses is told', async () => {
   session.user = { name: 'admin', role: 'admin' };
   vi.spyOn(services, 'registries').mockResolvedValue([]);
+  vi.spyOn(services, 'registryGrants').mockResolvedValue([]);
   const set = vi.spyOn(services, 'setRegistry').mockRejectedValue(new ApiError(422, 'not accepted', 'registry is a host name'));
   const { getByLabelText, getByRole, getByText, findByText } = render(RegistryList);
   getByText('Enter a registry, user and password.');
@@ -28,5 +29,20 @@ test('it needs all three, and what the server refuses is told', async () => {
 test('an operator is told who may', async () => {
   session.user = { name: 'olga', role: 'operator' };
   vi.spyOn(services, 'registries').mockResolvedValue([]);
+  vi.spyOn(services, 'registryGrants').mockResolvedValue([]);
   render(RegistryList).getByText(/Requires the admin role/);
+});
+
+test('an admin chooses the hosts and projects that get a credential', async () => {
+  session.user = { name: 'admin', role: 'admin' };
+  const grant = { registry: 'r.example', hosts: ['@admin'], projects: ['@all'] };
+  vi.spyOn(services, 'registries').mockResolvedValue([{ registry: 'r.example', username: 'robot', created_by: 'admin', created_at: '2026-11-30T03:00:00.000Z' }]);
+  vi.spyOn(services, 'registryGrants').mockResolvedValue([grant]);
+  const save = vi.spyOn(services, 'grantRegistry').mockResolvedValue({ value: grant, etag: null, status: 200 });
+  const { findByText, getByLabelText, getByRole } = render(RegistryList);
+  await findByText(/hosts @admin; projects @all/);
+  await fireEvent.click(getByRole('button', { name: 'Grant r.example' }));
+  await fireEvent.input(getByLabelText('Hosts'), { target: { value: '@admin, web-1' } });
+  await fireEvent.submit(getByRole('button', { name: 'Save grant', hidden: true }).closest('form')!);
+  expect(save).toHaveBeenCalledWith('r.example', ['@admin', 'web-1'], ['@all']);
 });

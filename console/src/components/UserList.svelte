@@ -60,10 +60,10 @@
     list.soon();
   }
   const words = (user: string) => ({
-    disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working.', 'set --disable'],
+    disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working, and their unused join tokens are revoked.', 'set --disable'],
     enable: [`Enable ${user}?`, 'Enable 1 user', 'The user can sign in again.', 'set --enable'],
     reset: [`Reset the password of ${user}?`, 'Reset password', 'The old password stops working at once and the user is signed out everywhere.', 'set --new-password'],
-    delete: [`Delete ${user}?`, 'Delete user', 'The user is signed out everywhere. Their audit log entries are kept. This cannot be undone.', 'rm'],
+    delete: [`Delete ${user}?`, 'Delete user', 'The user is signed out everywhere, and their API tokens and unused join tokens are revoked. Their audit log entries are kept. This cannot be undone.', 'rm'],
   }) as const;
 </script>
 
@@ -101,6 +101,14 @@
   {@const [title, action, text, flag] = words(asking.user.name)[asking.what]}
   <ConfirmDialog {title} {action} danger={asking.what === 'delete'} typed={asking.what === 'delete' ? asking.user.name : null} command="muster users {flag} {shellQuote(asking.user.name)}" {act} onclose={() => (asking = null)}>
     <p><strong><bdi>{oneLine(asking.user.name)}</bdi></strong>: {text}</p>
+    {#if asking.what === 'delete'}
+      {#await access.createdBy(asking.user.name) then { items }}
+        {#if items.length > 0}
+          <p>The user created this access, which stays until you remove it:</p>
+          <ul>{#each items as one (`${one.kind}/${one.name}`)}<li>{one.kind} <bdi>{oneLine(one.label ? `${one.name} (${one.label})` : one.name)}</bdi></li>{/each}</ul>
+        {/if}
+      {:catch cause}<Fault what="Could not list the access that the user created" error={asApiError(cause)} />{/await}
+    {/if}
   </ConfirmDialog>
 {/if}
 

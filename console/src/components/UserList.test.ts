@@ -24,12 +24,14 @@ test('a user is added with a password that is shown once', async () => {
 test('on an own account nothing is offered that locks one out, and it is said who can', async () => {
   vi.spyOn(access, 'users').mockResolvedValue({ items: [olga, { ...olga, name: 'eve' }] });
   session.user = { name: 'olga', role: 'admin' };
-  const { findAllByRole, getByText, getByRole } = render(UserList);
+  vi.spyOn(access, 'createdBy').mockResolvedValue({ items: [{ kind: 'token', name: '3', label: 'rack' }] });
+  const { findAllByRole, findByText, getByText, getByRole } = render(UserList);
   const [own, other] = (await findAllByRole('button', { name: 'Delete' })) as HTMLButtonElement[];
   expect([own?.disabled, other?.disabled]).toEqual([true, false]);
   expect(own?.getAttribute('aria-describedby')).toBe(getByText('only another admin can change your account').id);
   await fireEvent.click(other!);
   getByText('muster users rm eve');
+  await findByText('3 (rack)');
   getByRole('heading', { name: 'Delete eve?', hidden: true });
 });
 

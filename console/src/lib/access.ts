@@ -1,6 +1,13 @@
 // Users, API tokens, enrolment tokens and the own password as the API has them.
 import { api, type Role, type Tagged } from './api';
 
+/** Something that a user created, that gives access, and that stays when the user is deleted. */
+export interface CreatedAccess {
+  kind: string;
+  name: string;
+  label: string;
+}
+
 export interface User {
   name: string;
   role: Role;
@@ -64,6 +71,7 @@ export const access = {
   users: (): Promise<{ items: User[] }> => api.get('/users'),
   addUser: (name: string, role: Role): Promise<Tagged<User>> => api.write('POST', '/users', { name, role }),
   changeUser: (name: string, change: { role?: Role; disabled?: boolean; password?: true }): Promise<Tagged<User>> => api.write('PATCH', user(name), change),
+  createdBy: (name: string): Promise<{ items: CreatedAccess[] }> => api.get(`${user(name)}/access`),
   removeUser: (name: string): Promise<Tagged<void>> => api.write('DELETE', user(name)),
   tokens: (): Promise<{ items: ApiToken[] }> => api.get('/api-tokens'),
   addToken: (label: string, role: Role, days: number | null): Promise<Tagged<CreatedApiToken>> =>

@@ -56,7 +56,7 @@
 
   function look(): void {
     nothing = false;
-    check.soon(isName(project) ? project : '', text, given, force, allowHostAccess);
+    if (!session.whyNot('operator')) check.soon(isName(project) ? project : '', text, given, force, allowHostAccess);
   }
   $effect(() => {
     void [project, text, given, force, allowHostAccess];
@@ -153,6 +153,7 @@
           {/each}
           {#if plan && plan.services.length > 0}<PlanList {plan} />
           {:else if outlook.problems.some((one) => one.severity === 'error')}<p class="muted small">Fix the errors to see the plan.</p>
+          {:else if session.whyNot('operator')}<p class="muted small">Plans require the operator role.</p>
           {:else if check.state === 'empty'}<p class="muted small">The plan updates as you type. It lists the services to add, change or remove, and their hosts.</p>{/if}
         </div>
       </Section>

@@ -33,6 +33,37 @@ pub struct Image {
     pub releases: Vec<String>,
 }
 
+/// Response of `GET /registry-grants`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RegistryGrantList {
+    /// One for each registry credential, sorted by registry.
+    pub items: Vec<RegistryGrant>,
+}
+
+/// The hosts and projects that get a registry credential.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RegistryGrant {
+    /// The credential's registry.
+    pub registry: String,
+    /// Host names, `@admin` for hosts that joined with an admin's token, or `@all`.
+    pub hosts: Vec<String>,
+    /// Project names, or `@all`.
+    pub projects: Vec<String>,
+}
+
+/// Body of `PATCH /registry-grants/{registry}`. A list replaces the current one; an omitted list is unchanged.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RegistryGrantChange {
+    /// Host names or IDs, `@admin` or `@all`.
+    pub hosts: Option<Vec<String>>,
+    /// Project names, or `@all`.
+    pub projects: Option<Vec<String>>,
+}
+
 /// Body of `POST /images/prune`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]

@@ -26,6 +26,26 @@ pub struct AccountList {
     pub items: Vec<Account>,
 }
 
+/// Response of `GET /users/{name}/access`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct CreatedAccessList {
+    /// Grouped by kind.
+    pub items: Vec<CreatedAccess>,
+}
+
+/// Something that a user created, that gives access, and that stays when the user is removed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct CreatedAccess {
+    /// `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target` or `webhook`.
+    pub kind: String,
+    /// Its name or ID.
+    pub name: String,
+    /// A token's label or a user's role; otherwise empty.
+    pub label: String,
+}
+
 /// Body of `POST /users`.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

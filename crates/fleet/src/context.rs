@@ -3,9 +3,13 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use agent_config::redact::{names, redact_message};
+use model::selector::Test;
+use model::{Role, Selector};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::blobs::files::FileBlobs;
+use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
 use crate::agents::Fleet;
@@ -41,4 +45,24 @@ impl AsRef<server_base::Context> for Context {
 /// Parses the `uid` path parameter.
 pub(crate) fn instance_uid(text: &str) -> Result<InstanceUid, ApiError> {
     text.parse().map_err(|error: opamp_proto::uid::InvalidUid| ApiError::parameter("uid", error.to_string()))
+}
+
+/// Refuses a viewer's selector that compares an attribute with a value that would be masked: a match confirms it.
+pub(crate) fn check_selector(caller: &Caller, selector: &Selector) -> Result<(), ApiError> {
+    for requirement in selector.requirements().iter().filter(|_| caller.role() < Role::Operator) {
+        let values = match requirement.test() {
+            Test::Is(value) | Test::IsNot(value) => std::slice::from_ref(value),
+            Test::In(values) | Test::NotIn(values) => values,
+            Test::Exists | Test::Missing => continue,
+        };
+        let key = requirement.key();
+        // In a list of arguments, a flag masks the item after it.
+        if names::is_secret(key) || key.ends_with("args") || values.iter().any(|it| redact_message(it) != *it)
+        {
+            return Err(ApiError::forbidden(format!(
+                "selecting by a masked value of {key} requires the operator role"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -142,7 +142,16 @@ impl Services {
         let is_remote = matches!(recipe.context, Source::Remote(_));
         let needs =
             |it: &RegistryAuth| is_remote || it.is_for("docker.io") || mentions.contains(&it.registry);
-        let auth = self.credentials(self.store.registries().await?).into_iter().filter(needs).collect();
+        let grants = self.store.registry_grants().await?;
+        let granted = |it: &RegistryAuth| {
+            task.host_id.iter().any(|host| grants.allows(&it.registry, host, &task.project))
+        };
+        let auth = self
+            .credentials(self.store.registries().await?)
+            .into_iter()
+            .filter(needs)
+            .filter(granted)
+            .collect();
         if mentions.len() + secrets.values().map(|it: &Secret| it.expose().len()).sum::<usize>() > MAX_REQUEST
         {
             let text = format!("{}: the Dockerfile, arguments and secrets exceed 8 MiB", task.service);

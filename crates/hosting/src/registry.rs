@@ -6,6 +6,7 @@ mod blobs;
 mod distribution;
 mod error;
 mod manifests;
+mod pull;
 mod routes;
 
 use std::time::Duration;

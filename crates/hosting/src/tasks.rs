@@ -50,7 +50,7 @@ pub(crate) fn new_id() -> Result<TaskId, StoreError> {
     Ok(TaskId::generate(unsigned(clock::now()), random()?))
 }
 
-fn sealed_as(id: &TaskId) -> String {
+pub(crate) fn sealed_as(id: &TaskId) -> String {
     format!("task/{id}")
 }
 

@@ -1,5 +1,6 @@
 //! /api/v1/audit: who changed what, as pages and as a file.
 
+use agent_config::redact::{MASK, redact_message};
 use api::audit::{AuditActor, AuditFilter, AuditItem, AuditPage};
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -8,6 +9,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::Stream;
 use model::{Role, UnixMillis};
+use serde_json::Value;
 use store::{AuditOrder, AuditQuery, AuditRecord, Store, StoreError};
 
 use crate::clock::{self, rfc3339};
@@ -30,7 +32,7 @@ const PIECE: u32 = 500;
     responses((status = OK, description = "A page of the audit log.", body = AuditPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AuditPage>, ApiError> {
     let parameters = parameters.only(&[&FILTER[..], &["limit", "cursor"]].concat())?;
@@ -48,7 +50,27 @@ pub(super) async fn list(
     let is_last = records.len() <= limit as usize;
     records.truncate(limit as usize);
     let next_cursor = records.last().filter(|_| !is_last).map(|record| record.id.to_string());
+    if caller.role() < Role::Operator {
+        let states = records.iter_mut().flat_map(|it| it.before.iter_mut().chain(&mut it.after));
+        states.for_each(|state| mask(&context, &caller, state));
+    }
     Ok(Json(AuditPage { items: records.into_iter().map(item).collect(), next_cursor, total }))
+}
+
+/// Masks what viewers cannot read on the resource's own route either.
+fn mask(context: &Context, caller: &Caller, state: &mut Value) {
+    for (key, value) in state.as_object_mut().into_iter().flatten() {
+        match (key.as_str(), value) {
+            ("hash", Value::String(hash)) => caller.mask_hash(&context.sealer, hash),
+            ("message" | "description", Value::String(text)) => *text = redact_message(text),
+            ("command", Value::Array(words)) => {
+                let program = words.first().and_then(|it| it.as_str()?.split_whitespace().next());
+                *words = program.map(Value::from).into_iter().collect();
+            }
+            ("dump_command" | "restore_command", Value::String(text)) => MASK.clone_into(text),
+            (_, value) => mask(context, caller, value),
+        }
+    }
 }
 
 /// Exports the audit log, oldest first. Requires the admin role.

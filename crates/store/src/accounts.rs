@@ -41,7 +41,51 @@ pub struct UserChange {
 
 const COLUMNS: &str = "id, name, role, password_hash, created_at, disabled_at, version";
 
+/// Matches the name under which the user `?1`, or one of the user's API tokens, is recorded as an author.
+const BY_USER: &str =
+    "IN (SELECT CAST(?1 AS TEXT) UNION SELECT label || '#' || id FROM api_token WHERE created_by = ?1)";
+
 impl Store {
+    /// What a user created that gives access and outlives the user, as `kind/name` with a label. Works after removal.
+    pub async fn access_created_by(&self, name: String) -> Result<Vec<(String, String)>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let audited = format!("SELECT object FROM audit a WHERE actor {BY_USER} AND");
+            let queries = [
+                format!(
+                    "SELECT 'token/' || id, label FROM credential WHERE revoked_at IS NULL
+                     AND 'token/' || id IN ({audited} action = 'token.create') ORDER BY id"
+                ),
+                format!(
+                    "SELECT 'host/' || name, '' FROM host h WHERE (SELECT created_by FROM join_token
+                     WHERE used_by = h.id ORDER BY used_at DESC, id DESC LIMIT 1) {BY_USER} ORDER BY name"
+                ),
+                // The user may know a password that nobody has changed since.
+                format!(
+                    "SELECT 'user/' || name, role FROM account WHERE name <> ?1 AND (
+                         SELECT actor FROM audit WHERE object = 'user/' || account.name AND (
+                             action IN ('user.create', 'user.change-password')
+                             OR (action = 'user.change' AND after LIKE '%\"password\"%'))
+                         ORDER BY id DESC LIMIT 1) {BY_USER} ORDER BY name"
+                ),
+                format!(
+                    "SELECT object, '' FROM ({audited}
+                         action IN ('approval-rule.create', 'backup-target.set', 'webhook.create')
+                         AND NOT EXISTS (SELECT 1 FROM audit l WHERE l.object = a.object AND l.id > a.id
+                             AND l.action LIKE '%.delete')) found GROUP BY object ORDER BY object"
+                ),
+            ];
+            let mut all = Vec::new();
+            for sql in queries {
+                let mut statement = reader.conn.prepare_cached(&sql)?;
+                for row in statement.query_map([&name], |row| Ok((row.get(0)?, row.get(1)?)))? {
+                    all.push(row?);
+                }
+            }
+            Ok(all)
+        })
+        .await
+    }
+
     /// Makes a user. Durable. [`StoreError::Exists`] when the name is taken.
     pub async fn create_user(&self, new: NewUser, entry: AuditEntry) -> Result<User, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -95,6 +139,9 @@ impl Store {
             expected.check(before.version, "the user")?;
             let after = apply(db, &before, &change, entry.at)?;
             end_sessions(db, &after, &change)?;
+            if after.disabled_at.is_some() || after.role < Role::Operator {
+                revoke_join_tokens(db, &name, &entry)?;
+            }
             let mut told_after = told(&after);
             if change.password_hash.is_some() {
                 told_after["password"] = "changed".into();
@@ -105,8 +152,8 @@ impl Store {
         .await
     }
 
-    /// Removes a user, the user's sessions and kept answers, and revokes the user's API tokens. Durable. Errors as
-    /// for a change.
+    /// Removes a user, the user's sessions and kept answers, and revokes the user's API tokens and unused join
+    /// tokens. Durable. Errors as for a change.
     pub async fn delete_user(
         &self,
         name: impl Into<String>,
@@ -118,6 +165,7 @@ impl Store {
             let before = get(db.conn, &name)?.ok_or(StoreError::Missing("the user"))?;
             expected.check(before.version, "the user")?;
             api_tokens::revoke_all_of(db, &name, entry.at)?;
+            revoke_join_tokens(db, &name, &entry)?;
             answers::forget_user(db.conn, before.id)?;
             db.conn.execute("DELETE FROM session WHERE account_id = ?1", [before.id.0])?;
             db.conn.execute("DELETE FROM account WHERE id = ?1", [before.id.0])?;
@@ -162,6 +210,23 @@ fn end_sessions(db: &Db<'_>, user: &User, change: &UserChange) -> Result<(), Sto
         db.conn.execute(
             "DELETE FROM session WHERE account_id = ?1 AND (sha256 <> ?2 OR ?2 IS NULL)",
             (user.id.0, kept),
+        )?;
+    }
+    Ok(())
+}
+
+/// Revokes the join tokens of a user that could still add a host, each with an audit entry.
+fn revoke_join_tokens(db: &Db<'_>, name: &str, entry: &AuditEntry) -> Result<(), StoreError> {
+    let sql = format!(
+        "UPDATE join_token SET revoked_at = ?2
+         WHERE revoked_at IS NULL AND used_at IS NULL AND expires_at > ?2 AND created_by {BY_USER} RETURNING id"
+    );
+    let mut update = db.conn.prepare_cached(&sql)?;
+    let ids = update.query_map((name, entry.at.0), |row| row.get(0))?.collect::<Result<Vec<i64>, _>>()?;
+    for id in ids {
+        audit::record(
+            db,
+            &AuditEntry { action: "join-token.revoke", ..entry.about(format!("join-token/{id}")) },
         )?;
     }
     Ok(())

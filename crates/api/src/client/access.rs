@@ -40,6 +40,11 @@ impl Client {
         self.delete(&format!("/users/{}", path_part(name))).await
     }
 
+    /// `GET /users/{name}/access`.
+    pub async fn created_access(&self, name: &str) -> Result<crate::users::CreatedAccessList, ClientError> {
+        self.get(&format!("/users/{}/access", path_part(name))).await
+    }
+
     /// `GET /api-tokens`.
     pub async fn api_tokens(&self) -> Result<ApiTokenList, ClientError> {
         self.get("/api-tokens").await

@@ -2,8 +2,10 @@
 
 use reqwest::Method;
 
-use super::{Client, ClientError, with_query};
-use crate::registry::{ImageList, PruneImages, PrunedImages};
+use super::{Client, ClientError, path_part, with_query};
+use crate::registry::{
+    ImageList, PruneImages, PrunedImages, RegistryGrant, RegistryGrantChange, RegistryGrantList,
+};
 
 impl Client {
     /// `GET /images`.
@@ -14,6 +16,20 @@ impl Client {
     /// `DELETE /images`, for `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
     pub async fn delete_image(&self, reference: &str) -> Result<(), ClientError> {
         self.delete(&with_query("/images", &[("reference", Some(reference.to_owned()))])).await
+    }
+
+    /// `GET /registry-grants`.
+    pub async fn registry_grants(&self) -> Result<RegistryGrantList, ClientError> {
+        self.get("/registry-grants").await
+    }
+
+    /// `PATCH /registry-grants/{registry}`.
+    pub async fn change_registry_grant(
+        &self,
+        registry: &str,
+        change: &RegistryGrantChange,
+    ) -> Result<RegistryGrant, ClientError> {
+        self.send(Method::PATCH, &format!("/registry-grants/{}", path_part(registry)), Some(change)).await
     }
 
     /// `POST /images/prune`.

@@ -104,6 +104,7 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
 /// The same for trust, restarts and custom messages.
 fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
     vec![
+        ("GET", "/users/{name}/access", Admin, Value::Null),
         ("GET", "/webhooks", Admin, Value::Null),
         ("POST", "/webhooks", Admin, json!({ "name": "", "url": "" })),
         ("DELETE", "/webhooks/{name}", Admin, Value::Null),
@@ -187,7 +188,7 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("DELETE", "/join-tokens/{id}", Operator, none.clone()),
         ("GET", "/projects", Viewer, none.clone()),
         ("GET", "/projects/{project}", Viewer, none.clone()),
-        ("POST", "/projects/{project}/plan", Viewer, compose.clone()),
+        ("POST", "/projects/{project}/plan", Operator, compose.clone()),
         ("POST", "/projects/{project}/deployments", Operator, compose),
         ("DELETE", "/projects/{project}", Operator, none.clone()),
         ("GET", "/deployments", Viewer, none.clone()),
@@ -213,6 +214,8 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/ingress/certificates", Admin, json!({ "chain_pem": "", "key_pem": "" })),
         ("DELETE", "/ingress/certificates/{id}", Admin, none.clone()),
         ("GET", "/registries", Viewer, none.clone()),
+        ("GET", "/registry-grants", Viewer, none.clone()),
+        ("PATCH", "/registry-grants/{registry}", Admin, json!({})),
         ("PUT", "/registries", Admin, json!({ "registry": "r.example", "username": "a", "password": "b" })),
         ("DELETE", "/registries/{registry}", Admin, none.clone()),
     ]
@@ -244,6 +247,7 @@ fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
             json!({ "location": "", "access_key_id": "", "secret_access_key": "" }),
         ),
         ("DELETE", "/backup-targets/{name}", Admin, none.clone()),
+        ("POST", "/backup-targets/{name}/scan", Operator, none.clone()),
         ("POST", "/backup-key/export", Admin, none),
     ]
 }

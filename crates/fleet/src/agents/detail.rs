@@ -130,7 +130,8 @@ pub(super) fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFi
             (masked.text, masked.masked > 0, "utf8")
         }
         // A text in another encoding has secrets too. What has none that is found is shown as it is.
-        Err(_) => match redact_file(&content_type, &String::from_utf8_lossy(&body)) {
+        // Without its zero bytes, UTF-16 reads as ASCII.
+        Err(_) => match redact_file(&content_type, &String::from_utf8_lossy(&body).replace('\0', "")) {
             masked if masked.masked > 0 => (masked.text, true, "utf8"),
             _ => (AttributeValue::Bytes(body).to_string(), false, "base64"),
         },

@@ -60,7 +60,7 @@ struct Session {
 impl Engine {
     /// Whether the host's current settings permit a replica's host access. Whoever enters a container has its access.
     pub fn permits_entry(&self, desired: &DesiredState, replica: &ReplicaSpec) -> bool {
-        !replica.host_access
+        (!replica.host_access && spec::overrides::needed_host_access(desired, replica).is_empty())
             || spec::request(&self.options, self.api, desired, replica, String::new()).is_ok()
     }
 

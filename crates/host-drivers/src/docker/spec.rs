@@ -1,7 +1,7 @@
 //! A replica of a state as a request to the engine: everything that a container is made of, in one pure function.
 
 mod host;
-mod overrides;
+pub(super) mod overrides;
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;

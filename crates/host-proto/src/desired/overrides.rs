@@ -34,6 +34,30 @@ const CONFINED_HOST_CONFIG: &[&str] = &[
     "StorageOpt",
     "Tmpfs",
 ];
+/// Capabilities that act only on the container's own namespaces, files and processes, including Docker's defaults.
+const CONFINED_CAPABILITIES: &[&str] = &[
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "IPC_LOCK",
+    "IPC_OWNER",
+    "KILL",
+    "LEASE",
+    "LINUX_IMMUTABLE",
+    "MKNOD",
+    "NET_ADMIN",
+    "NET_BIND_SERVICE",
+    "NET_BROADCAST",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+    "SYS_NICE",
+];
 /// Fields of `HostConfig` whose value can be `service:NAME`.
 pub const NAMESPACE_MODES: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
 
@@ -68,6 +92,17 @@ impl EngineOverrides {
         NAMESPACE_MODES
             .iter()
             .filter_map(|field| self.host_config.get(*field)?.as_str()?.strip_prefix("service:"))
+    }
+
+    /// Whether the container reaches the host by joining a namespace of `service`, which has host access and the
+    /// overrides `target`. A process namespace exposes all that the target has; the others, only themselves.
+    pub fn inherits_host_access(&self, service: &str, target: &Self) -> bool {
+        NAMESPACE_MODES.iter().any(|field| {
+            let joined = self.host_config.get(*field).and_then(|it| it.as_str()?.strip_prefix("service:"));
+            let mode = target.host_config.get(*field).and_then(Value::as_str);
+            let is_own = matches!(mode, None | Some("none" | "private" | "shareable"));
+            joined == Some(service) && (*field == "PidMode" || !is_own)
+        })
     }
 
     /// The options that need host access, named as in a Compose file.
@@ -116,6 +151,15 @@ fn describe(field: &str, value: &Value) -> String {
         text.push(letter.to_ascii_lowercase());
     }
     value.as_str().map_or_else(|| text.clone(), |value| format!("{text}: {value}"))
+}
+
+/// The entries of `cap_add` that need host access, named as in a Compose file.
+pub fn host_capabilities<'a>(added: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let reaches_host = |name: &&String| {
+        let name = name.to_ascii_uppercase();
+        !CONFINED_CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
+    };
+    added.into_iter().filter(reaches_host).map(|name| format!("cap_add: {name}")).collect()
 }
 
 /// Whether a bind mount only shows the host's time zone, which needs no permission.

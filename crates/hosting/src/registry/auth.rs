@@ -16,7 +16,7 @@ use store::AuditEntry;
 use super::error::Error;
 use crate::Context;
 
-/// An authenticated client. Any client may pull.
+/// An authenticated client.
 pub(super) enum Principal {
     User(Box<Caller>),
     Host(Box<Host>),
@@ -40,6 +40,34 @@ impl Principal {
                 Err(Error::unauthorized())
             }
             Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Operators pull anything; a host pulls what it is to run or build with.
+    pub(super) async fn require_pull(
+        &self,
+        context: &Context,
+        repository: &str,
+        reference: &str,
+    ) -> Result<(), Error> {
+        match self {
+            Self::User(caller) => Ok(caller.require(Role::Operator)?),
+            Self::Host(host) if super::pull::allows(context, &host.id, repository, reference).await? => {
+                Ok(())
+            }
+            Self::Host(host) => Err(Error::denied(format!(
+                "no replica, job or build on host {} uses {}",
+                host.name,
+                super::manifests::joined(repository, reference)
+            ))),
+        }
+    }
+
+    /// Users list repositories and tags, as on `/api/v1/images`.
+    pub(super) fn require_list(&self) -> Result<(), Error> {
+        match self {
+            Self::User(_) => Ok(()),
+            Self::Host(_) => Err(Error::denied("a host cannot list images")),
         }
     }
 

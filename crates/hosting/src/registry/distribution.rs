@@ -44,7 +44,7 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
     let reads = matches!(method, Method::GET | Method::HEAD);
     match path.as_str() {
         "" if reads => return Ok(axum::Json(json!({})).into_response()),
-        "_catalog" if reads => return list(context, None, &query).await,
+        "_catalog" if reads => return list(context, &principal, None, &query).await,
         _ => {}
     }
     let (name, kind, last) = split(&path).ok_or_else(|| Error::unknown("UNSUPPORTED", "unknown endpoint"))?;
@@ -54,9 +54,15 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
     }
     if !reads || kind == UPLOADS {
         principal.require_push(context, name).await?;
+    } else if kind != "tags" {
+        // A push asks with HEAD what it can skip, and what it has just uploaded.
+        let pushes = method == Method::HEAD && principal.require_push(context, name).await.is_ok();
+        if !pushes {
+            principal.require_pull(context, name, last).await?;
+        }
     }
     match (kind, method, &principal) {
-        ("tags", ..) if reads && last == "list" => list(context, Some(name), &query).await,
+        ("tags", ..) if reads && last == "list" => list(context, &principal, Some(name), &query).await,
         ("blobs", ..) if reads => {
             let (parts, _) = request.into_parts();
             blobs::get(context, digest(last)?, &parts).await
@@ -102,7 +108,13 @@ pub(super) fn digest(text: &str) -> Result<&str, Error> {
 }
 
 /// A page of a repository's tags, or of the repositories.
-async fn list(context: &Context, repository: Option<&str>, query: &Parameters) -> Result<Response, Error> {
+async fn list(
+    context: &Context,
+    principal: &Principal,
+    repository: Option<&str>,
+    query: &Parameters,
+) -> Result<Response, Error> {
+    principal.require_list()?;
     let names = context.store.registry_names(repository.map(str::to_owned)).await?;
     let mut names = names.ok_or_else(|| Error::unknown("NAME_UNKNOWN", "repository not found"))?;
     names.retain(|name| query.get("last").is_none_or(|last| name.as_str() > last));

@@ -8,12 +8,22 @@ use host_proto::desired::RegistryAuth;
 use host_proto::id::{FileId, HostId};
 use host_proto::{DesiredState, Secret};
 use model::hosting::{FileKind, Phase, ProjectWorld, RegistryCredential};
+use model::service::ServiceSpec;
 use scheduler::{FileContent, HostWorld, desired_state};
 use sha2::{Digest, Sha256};
 use store::{HostRows, SealedSecret, StoreError};
 
 use super::{Services, files};
 use crate::live::Ways;
+
+/// What the replicas and job runs of a project on a host are made from.
+pub(crate) fn specs_on<'a>(
+    project: &'a ProjectWorld,
+    host: &'a HostId,
+) -> impl Iterator<Item = &'a ServiceSpec> {
+    let here = project.containers().filter(move |it| it.host_id == *host);
+    here.filter_map(|it| project.release_of(it)).map(|release| &release.spec)
+}
 
 impl Services {
     /// The desired state of a host; its generation is the caller's to set, and its hashes the session's, which compares by
@@ -23,7 +33,15 @@ impl Services {
             return Ok(None);
         };
         let files = self.contents(id, &projects).await?;
-        let registries = self.credentials(registries);
+        let mut registries = self.credentials(registries);
+        if !registries.is_empty() {
+            let grants = self.store.registry_grants().await?;
+            registries.retain(|auth| {
+                let mut granted =
+                    projects.iter().filter(|it| grants.allows(&auth.registry, id, &it.project.name));
+                granted.any(|it| specs_on(it, id).any(|spec| auth.is_for(spec.container.image.registry())))
+            });
+        }
         let here = projects.iter().flat_map(ProjectWorld::containers).filter(|it| it.host_id == *id);
         let mut ways = Ways::default();
         for replica in here {

@@ -85,7 +85,11 @@ impl Client {
             }
             Some(true) => {}
         }
-        let host_access = world.release_of(replica).is_some_and(|release| release.spec.host_access);
+        let host_access = world.release_of(replica).is_some_and(|release| {
+            let capabilities =
+                host_proto::desired::host_capabilities(&release.spec.container.security.cap_add);
+            release.spec.host_access || !capabilities.is_empty()
+        });
         if host_access && !allowed {
             let text =
                 format!("{project}/{name} has host access, so entering it gives access to host {host}");

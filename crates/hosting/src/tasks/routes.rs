@@ -144,6 +144,7 @@ pub(crate) async fn json(context: &Context, caller: &Caller, task: &Task) -> Res
     json.command = task.details.command.clone().filter(|_| caller.require(Role::Operator).is_ok());
     json.exit_code = task.outcome.as_ref().and_then(|it| it.exit_code);
     json.error = task.outcome.as_ref().and_then(|it| it.error.clone());
+    caller.hide_task_output(&mut json.error);
     (json.image, json.created_by) = (task.image(), task.created_by.clone());
     json.created_at = rfc3339(task.created_at);
     (json.started_at, json.finished_at) = (task.started_at.map(rfc3339), task.finished_at.map(rfc3339));

@@ -97,6 +97,22 @@ impl TaskKind {
 }
 
 impl Task {
+    /// The start of an error, up to where it quotes the log of a job, a build or a backup command.
+    pub fn without_output(error: &str) -> &str {
+        // Each message, and what separates it from the output.
+        const QUOTING: [(&str, &str); 4] = [
+            ("pre-deploy job ", "\n"),
+            ("docker build failed", ": "),
+            ("docker push failed", ": "),
+            ("the command exited with ", ": "),
+        ];
+        let ends = QUOTING.iter().filter_map(|(message, separator)| {
+            let start = error.find(message)?;
+            Some(start + error[start..].find(separator)?)
+        });
+        &error[..ends.min().unwrap_or(error.len())]
+    }
+
     /// A queued task.
     pub fn new(
         id: TaskId,
@@ -154,4 +170,21 @@ pub struct JobContainer {
     pub command: Option<Vec<String>>,
     /// Its host, release and addresses. The phase is `Preparing` until the run has ended, then `Removing`.
     pub replica: Replica,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Task;
+
+    #[test]
+    fn an_error_without_output_keeps_only_its_cause() {
+        for (cause, output) in [
+            ("web: pre-deploy job a failed: it exited with code 1; see muster jobs logs b", "\n  c: d"),
+            ("docker push failed", ": denied: a"),
+            ("volume data: the command exited with 2", ": access denied; a: b"),
+            ("web: it exited with code 1\n  a replica's log", ""),
+        ] {
+            assert_eq!(Task::without_output(&format!("{cause}{output}")), cause);
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use host_proto::desired::{VolumeKind, is_time_zone};
+use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone};
 
 use super::{MountSource, ServiceSpec};
 
@@ -56,6 +56,7 @@ impl ServiceSpec {
                 .map(|it| HostAccess::Option(format!("public subnet {it}"))),
         );
         needs.extend(self.container.engine.host_access().into_iter().map(HostAccess::Option));
+        needs.extend(host_capabilities(&self.container.security.cap_add).into_iter().map(HostAccess::Option));
         needs
     }
 }

@@ -22,7 +22,9 @@ pub(crate) enum UsersVerb {
     Create(UsersCreate),
     /// Change a user's role or password, or enable or disable the user
     Set(UsersSet),
-    /// Remove a user, end their sessions and revoke their API tokens
+    /// List the enrolment tokens, hosts, users and other access that a user created
+    Access(UsersAccess),
+    /// Remove a user, end their sessions and revoke their API tokens and unused join tokens
     Rm(UsersRm),
 }
 
@@ -97,6 +99,18 @@ pub(crate) struct UsersSet {
     /// Read a new password from standard input and end the user's sessions
     #[arg(long)]
     pub(crate) password_stdin: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster users access`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct UsersAccess {
+    /// Username; the user may already be removed
+    #[arg(add = names(Noun::User))]
+    pub(crate) name: String,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

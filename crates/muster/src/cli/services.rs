@@ -227,6 +227,8 @@ pub(crate) enum RegistriesVerb {
     List(RegistriesList),
     /// Set the credentials that hosts use to pull images from a registry
     Set(RegistriesSet),
+    /// Choose the hosts and projects that get a registry's credentials
+    Grant(RegistriesGrant),
     /// Remove a registry's credentials
     Rm(RegistriesRm),
 }
@@ -251,6 +253,22 @@ pub(crate) struct RegistriesSet {
     /// Read the password or token from standard input instead of prompting
     #[arg(long)]
     pub(crate) password_stdin: bool,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster registries grant`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RegistriesGrant {
+    /// Registry host and port, as shown by the list command
+    #[arg(add = names(Noun::Registry))]
+    pub(crate) registry: String,
+    /// Replace the hosts: names, @admin (hosts that an admin added) or @all, separated by commas
+    #[arg(long, value_delimiter = ',', required_unless_present = "projects")]
+    pub(crate) hosts: Option<Vec<String>>,
+    /// Replace the projects: names or @all, separated by commas
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) projects: Option<Vec<String>>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

@@ -3,12 +3,14 @@
 use std::io::{self, IsTerminal, Read};
 
 use api::session::PasswordChange;
-use api::users::{Account, AccountChange, NewAccount, NewPassword};
+use api::users::{Account, AccountChange, CreatedAccess, NewAccount, NewPassword};
 
 use super::consent::confirm;
 use super::runtime;
 use crate::cli::Global;
-use crate::cli::access::{PasswdArgs, UsersArgs, UsersCreate, UsersList, UsersRm, UsersSet, UsersVerb};
+use crate::cli::access::{
+    PasswdArgs, UsersAccess, UsersArgs, UsersCreate, UsersList, UsersRm, UsersSet, UsersVerb,
+};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, safe};
@@ -20,6 +22,7 @@ pub(crate) fn users(args: UsersArgs, global: &Global) -> Result<(), Failure> {
         UsersVerb::List(args) => runtime.block_on(list(args, global)),
         UsersVerb::Create(args) => runtime.block_on(create(args, global)),
         UsersVerb::Set(args) => runtime.block_on(set(args, global)),
+        UsersVerb::Access(args) => runtime.block_on(access(&args, global)),
         UsersVerb::Rm(args) => runtime.block_on(rm(args, global)),
     }
 }
@@ -75,10 +78,53 @@ async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let name = safe(&args.name);
     if !args.yes {
-        confirm(&format!("Remove user {name}: sessions end, API tokens are revoked."))?;
+        confirm(&format!(
+            "Remove user {name}: sessions end, API tokens and unused join tokens are revoked."
+        ))?;
     }
+    // Read first, because admins can remove themselves.
+    let left = client.created_access(&args.name).await;
     client.delete_user(&args.name).await?;
-    output::line(&format!("User {name} removed."))
+    output::line(&format!("User {name} removed."))?;
+    match left {
+        Ok(left) if left.items.is_empty() => Ok(()),
+        Ok(left) => {
+            output::line(&format!("\nReview the access that {name} created:\n{}", review(&left.items)))
+        }
+        Err(error) => {
+            output::warning(&format!("cannot list the access that {name} created: {error}"));
+            Ok(())
+        }
+    }
+}
+
+async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
+    let list = client(&args.connection, global)?.created_access(&args.name).await?;
+    let table = || match list.items.is_empty() {
+        true => format!("No access created by {}.", safe(&args.name)),
+        false => review(&list.items),
+    };
+    output::value(args.output.format, &list, table, || {
+        list.items.iter().map(|it| format!("{}/{}", it.kind, it.name)).collect()
+    })
+}
+
+/// Each item with the command that ends its access.
+fn review(items: &[CreatedAccess]) -> String {
+    let rows = items.iter().map(|item| {
+        let name = safe(&item.name);
+        let command = match item.kind.as_str() {
+            "token" => format!("muster tokens revoke {name}"),
+            "host" => format!("muster hosts rm {name}"),
+            "user" => format!("muster users set {name} --new-password"),
+            "approval-rule" => format!("muster certificates remove-rule {name}"),
+            "backup-target" => format!("muster volumes targets rm {name}"),
+            "webhook" => format!("muster webhooks rm {name}"),
+            _ => String::new(),
+        };
+        vec![safe(&item.kind), name, safe(&item.label), command]
+    });
+    output::table(&["kind", "name", "label", "to end it"], rows)
 }
 
 /// `muster passwd`.

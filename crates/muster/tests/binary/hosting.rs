@@ -215,6 +215,10 @@ fn secrets_and_registries_take_contents_and_never_show_them() {
     let listed = json(&place, &["registries", "list"]);
     assert_eq!(listed["items"][0]["username"], "robot");
     assert!(!listed.to_string().contains("hunter2"));
+    assert!(good(&place, &["registries", "list"]).contains("@admin"));
+    let granted = good(&place, &["registries", "grant", "registry.example:5000", "--projects", "shop,blog"]);
+    assert_eq!(granted, "registry/registry.example:5000 granted to hosts @admin and projects blog,shop\n");
+    bad(&place, &["registries", "grant", "other.example", "--hosts", "@all"], 3);
     bad(&place, &["registries", "rm", "other.example", "--yes"], 3);
     good(&place, &["registries", "rm", "registry.example:5000", "--yes"]);
     assert!(good(&place, &["registries", "list"]).contains("No registry credentials"));

@@ -73,7 +73,7 @@ fn warnings_are_said_beside_the_result_and_stand_in_the_json() {
 }
 
 #[test]
-fn a_viewer_is_told_what_applying_would_do_though_secrets_are_masked() {
+fn a_viewer_is_told_what_applying_would_do_to_everything_but_masked_values() {
     let place = Place::new();
     let server = started(&place);
     let body = format!("{FIRST}extensions: {{a: {{password: hunter2hunter2}}}}\n");
@@ -88,6 +88,9 @@ fn a_viewer_is_told_what_applying_would_do_though_secrets_are_masked() {
     assert_eq!(good(&place, &diff), "No differences.\n");
     bad(&place, &["configs", "apply", "new", "-f", "edge.yaml", "--token", &token], 4);
     write(&place, "edge.yaml", &body.replace("hunter2hunter2", "other-secret"));
+    assert_eq!(good(&place, &dry), "config/edge unchanged: revision 1 (--dry-run)\n");
+    assert_eq!(good(&place, &diff), "No differences.\n");
+    write(&place, "edge.yaml", &body.replace("password", "token"));
     assert_eq!(good(&place, &dry), "config/edge changed: revision 2 (--dry-run)\n");
     server.stop();
 }

@@ -16,6 +16,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(session::change_password))
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::show, users::change, users::delete))
+        .routes(routes!(users::created_access))
         .routes(routes!(api_tokens::list, api_tokens::create))
         .routes(routes!(api_tokens::revoke))
 }

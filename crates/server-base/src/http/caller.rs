@@ -14,6 +14,7 @@ use super::context::Context;
 use super::problem::ApiError;
 use crate::auth::{Access, Presented, is_foreign};
 use crate::clock;
+use crate::secrets::Sealer;
 
 /// Someone who was recognised; a write was proved to be meant.
 #[derive(Debug, Clone)]
@@ -38,6 +39,28 @@ impl Caller {
             return Ok(());
         }
         Err(ApiError::forbidden(format!("this requires the role {needed}; your role is {}", self.role())))
+    }
+
+    /// Replaces the hash of a text that may be masked with a keyed one for viewers, who could otherwise test guesses
+    /// of the masked values offline. Equal hashes stay equal.
+    pub fn mask_hash(&self, sealer: &Sealer, hash: &mut String) {
+        if self.role() < Role::Operator && !hash.is_empty() {
+            *hash = hex::encode(sealer.fingerprint("viewer-hash", hash.as_bytes()));
+        }
+    }
+
+    /// For viewers, removes the end of a task's log from an error: the log requires the operator role.
+    pub fn hide_task_output(&self, error: &mut Option<String>) {
+        if let Some(error) = error.as_mut().filter(|_| self.role() < Role::Operator) {
+            error.truncate(model::hosting::Task::without_output(error).len());
+        }
+    }
+
+    /// For viewers, masks a task's command, whose arguments can hold secrets.
+    pub fn mask_command(&self, command: &mut Option<String>) {
+        if let Some(command) = command.as_mut().filter(|_| self.role() < Role::Operator) {
+            agent_config::redact::MASK.clone_into(command);
+        }
     }
 
     /// The user whose rights these are: the one who is logged in, or the API token's owner.

@@ -8,7 +8,7 @@ use model::UnixMillis;
 use model::hosting::{FileKind, FileVersion, RegistryCredential};
 use serde_json::json as value;
 
-use super::json;
+use super::{json, registry_grants};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
@@ -164,6 +164,7 @@ impl Store {
         entry: AuditEntry,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
+            let is_new = !registry_grants::has_credential(db.conn, &credential.registry)?;
             db.conn.execute(
                 "INSERT INTO registry_credential (registry, username, key_id, ciphertext, created_by, created_at)
                  VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT (registry) DO UPDATE SET username = excluded.username,
@@ -178,6 +179,9 @@ impl Store {
                     credential.created_at.0,
                 ),
             )?;
+            if is_new {
+                registry_grants::grant_default(db.conn, &credential.registry)?;
+            }
             let told = value!({ "username": credential.username });
             audit::record(db, &entry.with(None, Some(told)))
         })

@@ -181,6 +181,7 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
     if !again {
         let used = (token.id.0, attempt.now.0, host.id.as_str());
         db.conn.execute("UPDATE join_token SET used_at = ?2, used_by = ?3 WHERE id = ?1", used)?;
+        super::registry_grants::record_join(db.conn, &host.id, &token.created_by)?;
     }
     give_token(db, attempt, &host.id)?;
     let told = if again { json!({ "again": true }) } else { hosts::told(&host) };

@@ -2,7 +2,7 @@
 
 mod catalog;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::UnixMillis;
 use model::service::image::DEFAULT_REGISTRY;
@@ -173,6 +173,34 @@ impl Store {
             }
             let sql = "SELECT tag FROM registry_tag WHERE repository = ?1 ORDER BY tag";
             json::rows(&mut conn.prepare_cached(sql)?, [repository], name).map(Some)
+        })
+        .await
+    }
+
+    /// The digests of the manifests and blobs that make up some tags or digests of a repository, or all of it.
+    pub async fn image_contents(
+        &self,
+        repository: String,
+        references: Option<BTreeSet<String>>,
+    ) -> Result<BTreeSet<String>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let sql = "SELECT digest, children FROM registry_manifest WHERE repository = ?1";
+            let row = |row: &Row<'_>| Ok((row.get(0)?, json::read(row, 1, "manifest")?));
+            let mut children: BTreeMap<String, Vec<String>> =
+                json::rows(&mut reader.conn.prepare_cached(sql)?, [&repository], row)?.into_iter().collect();
+            let mut queue: Vec<String> = children.keys().filter(|_| references.is_none()).cloned().collect();
+            let mut resolve = reader.conn.prepare_cached(RESOLVE)?;
+            for reference in references.iter().flatten() {
+                queue.extend(json::first(&mut resolve, (&repository, reference), |row| {
+                    Ok(row.get::<_, String>(0)?)
+                })?);
+            }
+            let mut found = BTreeSet::new();
+            while let Some(digest) = queue.pop() {
+                queue.extend(children.remove(&digest).into_iter().flatten());
+                found.insert(digest);
+            }
+            Ok(found)
         })
         .await
     }

@@ -92,6 +92,25 @@ async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_
     assert_eq!(store.grants().await.unwrap()[0].2, grant);
 }
 
+#[tokio::test]
+async fn hosts_from_before_schema_21_keep_their_registry_credentials() {
+    for (creator, hosts) in [("admin", 1), ("an-operator", 2)] {
+        let directory = tempfile::tempdir().unwrap();
+        let conn = raw(directory.path());
+        conn.execute_batch(include_str!("../fixtures/schema-19.sql")).unwrap();
+        conn.execute_batch(&format!(
+            "UPDATE join_token SET created_by = '{creator}';
+             INSERT INTO registry_credential VALUES ('r.example', 'robot', 'k', x'00', 'admin', 1)"
+        ))
+        .unwrap();
+        drop(conn);
+        let all = open(directory.path()).registry_grants().await.unwrap();
+        let allows = |host: &str| all.allows("r.example", &host.parse().unwrap(), "shop");
+        assert!(allows("hst_01JZZZZZZZZZZZZZZZZZZZZZZ1") && !allows("hst_2"), "{creator}");
+        assert_eq!(all.grants["r.example"].hosts.len(), hosts, "only an operator's host is granted by name");
+    }
+}
+
 /// The schema of this build is the newest fixture's: a change to a released migration would be lost on old files.
 #[test]
 fn a_new_file_has_the_schema_of_the_newest_fixture() {

@@ -24,10 +24,12 @@ const MAX_TEXT: usize = 4096;
     responses((status = OK, description = "A page of the inventory.", body = AgentPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AgentPage>, ApiError> {
-    Ok(Json(context.fleet.list(query(parameters)?).await?))
+    let query = query(parameters)?;
+    crate::context::check_selector(&caller, &query.selector)?;
+    Ok(Json(context.fleet.list(query).await?))
 }
 
 fn query(parameters: Parameters) -> Result<AgentQuery, ApiError> {
@@ -108,12 +110,18 @@ pub(super) async fn attribute_keys(
     responses((status = OK, description = "The agent.", body = AgentDetail)))]
 pub(super) async fn show(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(uid): PathPart,
 ) -> Result<Json<AgentDetail>, ApiError> {
     let uid = instance_uid(&uid)?;
-    let agent = context.fleet.detail(uid).await?;
-    agent.map(Json).ok_or_else(|| unknown(uid))
+    let mut agent = context.fleet.detail(uid).await?.ok_or_else(|| unknown(uid))?;
+    let hashes = [
+        agent.offered.as_mut().map(|it| &mut it.hash),
+        agent.effective_config.as_mut().map(|it| &mut it.hash),
+        agent.remote_config_status.as_mut().map(|it| &mut it.hash),
+    ];
+    hashes.into_iter().flatten().for_each(|hash| caller.mask_hash(&context.sealer, hash));
+    Ok(Json(agent))
 }
 
 /// Removes a disconnected agent. Requires the operator role.

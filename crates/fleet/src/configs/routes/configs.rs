@@ -136,6 +136,7 @@ pub(super) async fn show(
     let (_, files) = numbered(&context, &row, row.latest.number).await?;
     let mut detail = config_json::detail(&row, &files);
     mask_for(&caller, &mut detail.files);
+    caller.mask_hash(&context.sealer, &mut detail.hash);
     Ok(Tagged(row.version, Json(detail)).into_response())
 }
 
@@ -187,7 +188,7 @@ pub(super) async fn remove(
     responses((status = OK, description = "Revisions.", body = RevisionList)))]
 pub(super) async fn revisions(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(name): PathPart,
     parameters: Parameters,
 ) -> Result<Json<RevisionList>, ApiError> {
@@ -195,7 +196,9 @@ pub(super) async fn revisions(
     let before = parameters.parse("before", "a revision number", |text| text.parse().ok())?;
     let row = find(&context, &name).await?;
     let history = context.store.revisions(row.id, before, parameters.limit()?).await?;
-    Ok(Json(RevisionList { items: history.into_iter().map(config_json::history).collect() }))
+    let mut items: Vec<_> = history.into_iter().map(config_json::history).collect();
+    items.iter_mut().for_each(|it| caller.mask_hash(&context.sealer, &mut it.hash));
+    Ok(Json(RevisionList { items }))
 }
 
 /// Adds a revision. Requires the operator role.
@@ -252,6 +255,7 @@ pub(super) async fn show_revision(
     let (row, files) = numbered(&context, &row, number).await?;
     let mut revision = config_json::revision(&name, row, &files);
     mask_for(&caller, &mut revision.files);
+    caller.mask_hash(&context.sealer, &mut revision.hash);
     Ok(Json(revision))
 }
 

@@ -4,6 +4,7 @@ use agent_config::{ConfigFile, ConfigFiles, check, diff};
 use api::configs::{Check, CheckRequest, ConfigProblem, Diff, Draft, DraftDiff, NewFile};
 use axum::Json;
 use axum::extract::State;
+use model::Role;
 use model::document::Severity;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -20,7 +21,7 @@ use crate::context::Context;
     responses((status = OK, description = "The validation results.", body = Check)))]
 pub(super) async fn check_draft(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     LargeBody(CheckRequest { files: sent, config }): LargeBody<CheckRequest>,
 ) -> Result<Json<Check>, ApiError> {
     let plan = context.configs.plan();
@@ -28,11 +29,11 @@ pub(super) async fn check_draft(
         Ok(files) => (problems(&plan, &files), Some(files)),
         Err(error) => (vec![problem((&error).into())], None),
     };
-    let (problems, files) = aside(look).await?;
+    let (mut problems, files) = aside(look).await?;
     let valid = problems.iter().all(|one| one.severity != "error");
     let (outcome, revision) = match (config, files.filter(|_| valid)) {
         (Some(name), Some(files)) => {
-            let (outcome, revision) = saving(&context, &name, &files).await?;
+            let (outcome, revision) = saving(&context, &caller, &name, files, &mut problems).await?;
             (Some(outcome.to_owned()), Some(revision))
         }
         _ => (None, None),
@@ -40,17 +41,39 @@ pub(super) async fn check_draft(
     Ok(Json(Check { valid, problems, outcome, revision }))
 }
 
-/// What saving these files would do, and the number of the latest revision then. Every role may ask: what is stored is
-/// compared as it is, and the answer holds none of it.
-async fn saving(context: &Context, name: &str, files: &ConfigFiles) -> Result<(&'static str, u32), ApiError> {
-    Ok(match context.store.config(name).await? {
-        None => {
-            config_name(name.to_owned())?;
-            ("created", 1)
-        }
-        Some(row) if row.latest.hash == files.hash() => ("unchanged", row.latest.number),
-        Some(row) => ("changed", row.latest.number + 1),
+/// What saving these files would do, and the number of the latest revision then.
+async fn saving(
+    context: &Context,
+    caller: &Caller,
+    name: &str,
+    files: ConfigFiles,
+    problems: &mut Vec<ConfigProblem>,
+) -> Result<(&'static str, u32), ApiError> {
+    let Some(row) = context.store.config(name).await? else {
+        config_name(name.to_owned())?;
+        return Ok(("created", 1));
+    };
+    let (role, stored) = (caller.role(), numbered(context, &row, row.latest.number).await?.1);
+    let (same, is_masked) = aside(move || {
+        let seen = visible(role, stored.clone());
+        (seen.hash() == visible(role, files).hash(), seen.hash() != stored.hash())
     })
+    .await?;
+    if same && is_masked {
+        problems.push(ConfigProblem {
+            file: String::new(),
+            line: 0,
+            column: 0,
+            severity: Severity::Warning.as_str().to_owned(),
+            message: "masked values were not compared; that requires the operator role".to_owned(),
+        });
+    }
+    Ok(if same { ("unchanged", row.latest.number) } else { ("changed", row.latest.number + 1) })
+}
+
+/// Files as a role may read them. Comparing a viewer's draft with more than this would confirm a guess of a secret.
+fn visible(role: Role, files: ConfigFiles) -> ConfigFiles {
+    if role < Role::Operator { files.redacted() } else { files }
 }
 
 /// Compares a draft with another draft or a revision.
@@ -59,7 +82,7 @@ async fn saving(context: &Context, name: &str, files: &ConfigFiles) -> Result<(&
         body = Diff)))]
 pub(super) async fn diff_drafts(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     LargeBody(DraftDiff { from, config, revision, to }): LargeBody<DraftDiff>,
 ) -> Result<Json<Diff>, ApiError> {
     let read = |draft: Draft| files(draft.files).map_err(|error| refused(vec![problem((&error).into())]));
@@ -74,8 +97,8 @@ pub(super) async fn diff_drafts(
             return Err(ApiError::unprocessable(Some("from".to_owned()), detail));
         }
     };
-    let to = read(to)?;
-    Ok(Json(config_json::diff(aside(move || diff(&from, &to)).await?)))
+    let (to, role) = (read(to)?, caller.role());
+    Ok(Json(config_json::diff(aside(move || diff(&visible(role, from), &visible(role, to))).await?)))
 }
 
 /// Work that may take some milliseconds, not on a thread that answers others.

@@ -81,7 +81,7 @@ pub(super) async fn agents(
          it.", body = ImpactPreview)))]
 pub(super) async fn preview(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     Body(request): Body<StagedPreview>,
 ) -> Result<Json<ImpactPreview>, ApiError> {
     let StagedPreview {
@@ -105,6 +105,7 @@ pub(super) async fn preview(
     let priority = priority.or(like.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);
     let selector = selector(&text)?;
+    crate::context::check_selector(&caller, &selector)?;
     let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
     let (impact, refused) = match slot {
@@ -122,6 +123,7 @@ pub(super) async fn preview(
     }
     let canaries = match how.canary().map(Selector::parse) {
         Some(Ok(canary)) => {
+            crate::context::check_selector(&caller, &canary)?;
             let both = Selector::try_new([selector.requirements(), canary.requirements()].concat());
             let both = both.map_err(|error| {
                 ApiError::unprocessable(Some("strategy.canary".into()), error.to_string())

@@ -2,27 +2,39 @@
 
 use bollard::models::ContainerCreateBody;
 use host_proto::DesiredState;
-use host_proto::desired::{NAMESPACE_MODES, ReplicaSpec};
+use host_proto::desired::{NAMESPACE_MODES, ReplicaSpec, host_capabilities};
 use serde_json::Value;
 
 use crate::docker::EngineOptions;
 
-/// The request with the overrides, if the host permits them.
+/// What a replica needs host access for, other than its mounts.
+pub(in crate::docker) fn needed_host_access(desired: &DesiredState, spec: &ReplicaSpec) -> Vec<String> {
+    let inherited = spec.joins.iter().filter(|(service, id)| {
+        let target = desired.replicas.iter().find(|it| it.replica_id == **id);
+        target.is_some_and(|it| it.host_access && spec.engine.inherits_host_access(service, &it.engine))
+    });
+    let mut needs = spec.engine.host_access();
+    needs.extend(host_capabilities(&spec.security.cap_add));
+    needs.extend(inherited.map(|(service, _)| format!("a namespace of {service}")));
+    needs
+}
+
+/// The request with the overrides, if the host permits them and the replica's capabilities.
 pub(super) fn apply(
     options: &EngineOptions,
     desired: &DesiredState,
     spec: &ReplicaSpec,
     mut body: ContainerCreateBody,
 ) -> Result<ContainerCreateBody, String> {
-    if spec.engine.is_empty() {
-        return Ok(body);
-    }
-    let needs = spec.engine.host_access();
+    let needs = needed_host_access(desired, spec);
     if !(needs.is_empty() || spec.host_access && options.permits_host_access()) {
         return Err(format!(
             "{} needs host access; run on this host: sudo muster agent host-access allow",
             needs.join(", ")
         ));
+    }
+    if spec.engine.is_empty() {
+        return Ok(body);
     }
     // The engine tries three resolvers at most, so the user's follow only one of ours.
     if spec.engine.host_config.contains_key("Dns") {

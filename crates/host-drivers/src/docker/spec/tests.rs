@@ -200,3 +200,37 @@ fn an_image_with_its_own_init_system_is_process_one() {
         assert_eq!(body.host_config.unwrap().init, Some(init), "{entrypoint}");
     }
 }
+
+#[test]
+fn capabilities_that_reach_the_host_need_both_permissions() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let ask = |capability: &str, deployment: bool, host: bool| {
+        let state = state(json!({"security": {"cap_add": [capability]}, "host_access": deployment}));
+        let options = EngineOptions { host_access_file: host.then(|| file.path().to_owned()), ..options() };
+        request(&options, ApiVersion::NEWEST, &state, &state.replicas[0], String::new()).map(drop)
+    };
+    for name in ["ALL", "SYS_MODULE", "cap_sys_admin", "DAC_READ_SEARCH", "SYS_TIME", "NOT_YET_INVENTED"] {
+        for refused in [ask(name, true, false), ask(name, false, true)] {
+            assert!(refused.unwrap_err().contains(&format!("cap_add: {name} needs host access")));
+        }
+        assert_eq!(ask(name, true, true), Ok(()));
+    }
+    for name in ["NET_ADMIN", "cap_net_raw", "IPC_LOCK"] {
+        assert_eq!(ask(name, false, false), Ok(()));
+    }
+}
+
+#[test]
+fn joining_a_namespace_that_reaches_the_host_needs_host_access() {
+    let ask = |field: &str, target: Value| {
+        let mut state =
+            state(json!({"engine": {"host_config": {field: "service:a"}}, "joins": {"a": "rep_2"}}));
+        let other = json!({"replica_id": "rep_2", "host_access": true, "engine": {"host_config": target}});
+        state.replicas.extend(self::state(other).replicas);
+        request(&options(), ApiVersion::NEWEST, &state, &state.replicas[0], String::new()).map(drop)
+    };
+    for refused in [ask("NetworkMode", json!({"NetworkMode": "host"})), ask("PidMode", json!({}))] {
+        assert!(refused.unwrap_err().contains("a namespace of a needs host access"));
+    }
+    assert_eq!(ask("NetworkMode", json!({"Privileged": true})), Ok(()));
+}

@@ -26,9 +26,18 @@ pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
             ));
         }
     }
+    while let Some(index) = project.services.iter().position(|it| inherits(project, &it.spec)) {
+        project.services[index].spec.host_access = true;
+    }
     let fix = "To allow it, run once on each host:\n  sudo muster agent host-access allow\n\
                Then deploy with:\n  muster deploy --allow-host-access";
     (!refused.is_empty()).then(|| format!("these services need host access:\n{}\n{fix}", refused.join("\n")))
+}
+
+/// Whether a service without host access would get it by joining another one's namespace.
+fn inherits(project: &Project, spec: &ServiceSpec) -> bool {
+    let mut targets = project.services.iter().filter(|it| it.spec.host_access && !spec.host_access);
+    targets.any(|it| spec.container.engine.inherits_host_access(&it.name, &it.spec.container.engine))
 }
 
 /// What a service needs host access for.
@@ -40,7 +49,12 @@ pub(super) fn describe(spec: &ServiceSpec) -> String {
         .iter()
         .filter_map(|it| it.engine_name.as_ref())
         .map(|(_, name)| format!("volume {name} if it is a host path"));
-    spec.needed_host_access().iter().map(ToString::to_string).chain(existing).collect::<Vec<_>>().join(", ")
+    let mut needs: Vec<_> =
+        spec.needed_host_access().iter().map(ToString::to_string).chain(existing).collect();
+    if needs.is_empty() && spec.host_access {
+        needs.extend(spec.container.engine.joined_services().map(|name| format!("a namespace of {name}")));
+    }
+    needs.join(", ")
 }
 
 /// The audit entry of a deployment, with the host access of each service that it changes.

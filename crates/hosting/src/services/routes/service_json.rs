@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::services::{Replica as ReplicaJson, Service as ServiceJson};
+use api::services::{Deployment, Replica as ReplicaJson, Service as ServiceJson};
 use host_proto::id::HostId;
 use host_proto::report::ReplicaState;
 use model::hosting::{Phase, ProjectWorld, Replica, Service};
 use scheduler::{Presence, words};
+use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
 use crate::context::Context;
@@ -49,6 +50,13 @@ pub(crate) async fn hosts(context: &Context) -> Result<Hosts, ApiError> {
             (host.id, seen)
         })
         .collect())
+}
+
+/// A deployment without the job output that the caller may not read. Every role may read a replica's log.
+pub(crate) fn for_caller(caller: &Caller, mut deployment: Deployment) -> Deployment {
+    let reasons = deployment.services.iter_mut().map(|it| &mut it.reason).chain([&mut deployment.reason]);
+    reasons.for_each(|reason| caller.hide_task_output(reason));
+    deployment
 }
 
 /// A host's name; empty if it was removed a moment ago.

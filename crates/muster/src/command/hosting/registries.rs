@@ -1,8 +1,11 @@
 //! `muster registries`: what hosts pull images with.
 
+use api::registry::{RegistryGrant, RegistryGrantChange};
 use api::services::SetRegistry;
 
-use crate::cli::{Global, RegistriesArgs, RegistriesList, RegistriesRm, RegistriesSet, RegistriesVerb};
+use crate::cli::{
+    Global, RegistriesArgs, RegistriesGrant, RegistriesList, RegistriesRm, RegistriesSet, RegistriesVerb,
+};
 use crate::command::consent::agree;
 use crate::command::login::password;
 use crate::command::runtime;
@@ -16,21 +19,34 @@ pub(crate) fn registries(args: RegistriesArgs, global: &Global) -> Result<(), Fa
     match args.verb {
         RegistriesVerb::List(args) => runtime.block_on(list(&args, global)),
         RegistriesVerb::Set(args) => runtime.block_on(set(args, global)),
+        RegistriesVerb::Grant(args) => runtime.block_on(grant(args, global)),
         RegistriesVerb::Rm(args) => runtime.block_on(rm(&args, global)),
     }
 }
 
 async fn list(args: &RegistriesList, global: &Global) -> Result<(), Failure> {
-    let list = client(&args.connection, global)?.registries().await?;
+    let client = client(&args.connection, global)?;
+    let list = client.registries().await?;
+    // An older server has no grants.
+    let grants = client.registry_grants().await.unwrap_or_default().items;
     let table = || {
         if list.items.is_empty() {
             return "No registry credentials; hosts pull anonymously. Set one: muster registries set"
                 .to_owned();
         }
         let rows = list.items.iter().map(|one| {
-            vec![safe(&one.registry), safe(&one.username), one.created_at.clone(), safe(&one.created_by)]
+            let grant = grants.iter().find(|it| it.registry == one.registry);
+            let [hosts, projects] = grant.map(subjects).unwrap_or_default();
+            vec![
+                safe(&one.registry),
+                safe(&one.username),
+                one.created_at.clone(),
+                safe(&one.created_by),
+                hosts,
+                projects,
+            ]
         });
-        output::table(&["registry", "user", "set", "by"], rows)
+        output::table(&["registry", "user", "set", "by", "hosts", "projects"], rows)
     };
     output::value(args.output.format, &list, table, || {
         list.items.iter().map(|one| one.registry.clone()).collect()
@@ -43,7 +59,32 @@ async fn set(args: RegistriesSet, global: &Global) -> Result<(), Failure> {
     let password = password(password_stdin, &user)?;
     let set = SetRegistry { registry, username: user, password };
     client.set_registry(&set).await?;
+    let grants = client.registry_grants().await.unwrap_or_default().items;
+    if let Some([hosts, projects]) = grants.iter().find(|it| it.registry == set.registry).map(subjects) {
+        output::note(&format!(
+            "Granted to hosts {hosts} and projects {projects}; see muster registries grant --help."
+        ));
+    }
     output::line(&format!("registry/{} set: hosts now pull as {}", safe(&set.registry), safe(&set.username)))
+}
+
+async fn grant(args: RegistriesGrant, global: &Global) -> Result<(), Failure> {
+    let names =
+        |list: Vec<String>| list.iter().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect();
+    let mut change = RegistryGrantChange::default();
+    (change.hosts, change.projects) = (args.hosts.map(names), args.projects.map(names));
+    let grant = client(&args.connection, global)?.change_registry_grant(&args.registry, &change).await?;
+    let [hosts, projects] = subjects(&grant);
+    output::line(&format!(
+        "registry/{} granted to hosts {hosts} and projects {projects}",
+        safe(&grant.registry)
+    ))
+}
+
+/// The hosts and the projects of a grant, as the flags take them.
+fn subjects(grant: &RegistryGrant) -> [String; 2] {
+    [&grant.hosts, &grant.projects]
+        .map(|it| if it.is_empty() { "(none)".to_owned() } else { safe(&it.join(",")) })
 }
 
 async fn rm(args: &RegistriesRm, global: &Global) -> Result<(), Failure> {

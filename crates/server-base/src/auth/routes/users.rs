@@ -1,6 +1,8 @@
 //! /api/v1/users: who may sign in. For administrators.
 
-use api::users::{Account, AccountChange, AccountList, NewAccount, NewPassword};
+use api::users::{
+    Account, AccountChange, AccountList, CreatedAccess, CreatedAccessList, NewAccount, NewPassword,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -108,7 +110,7 @@ pub(super) async fn change(
     Ok(Tagged(user.version, Json(account(user, shown))))
 }
 
-/// Removes a user. The user's sessions end and API tokens are revoked. Requires the admin role.
+/// Removes a user. The user's sessions end, and API tokens and unused join tokens are revoked. Requires the admin role.
 #[utoipa::path(delete, path = "/users/{name}", operation_id = "delete_user", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = NO_CONTENT, description = "Deleted.")))]
@@ -124,6 +126,27 @@ pub(super) async fn delete(
     context.access_was_taken();
     tracing::info!(user = %name, by = %caller.name(), "user {name} removed");
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lists what a user created that gives access and stays when the user is removed. Also works for a removed user.
+/// Requires the admin role.
+#[utoipa::path(get, path = "/users/{name}/access", operation_id = "list_created_access", tag = "access",
+    params(("name" = String, Path, description = "The user's name.")),
+    responses((status = OK, description = "What to review.", body = CreatedAccessList)))]
+pub(super) async fn created_access(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<CreatedAccessList>, ApiError> {
+    caller.require(Role::Admin)?;
+    let mut list = CreatedAccessList::default();
+    for (object, label) in context.store.access_created_by(name).await? {
+        let (kind, name) = object.split_once('/').unwrap_or_default();
+        let mut item = CreatedAccess::default();
+        (item.kind, item.name, item.label) = (kind.to_owned(), name.to_owned(), label);
+        list.items.push(item);
+    }
+    Ok(Json(list))
 }
 
 fn unknown() -> ApiError {

@@ -1,0 +1,104 @@
+//! What a host may pull: the images of its replicas and job runs, and the repositories that its running builds name.
+
+use std::collections::BTreeSet;
+
+use host_proto::id::HostId;
+use host_proto::task::{BUILT_IN_REGISTRY, Build};
+use model::hosting::TaskKind;
+use model::service::ServiceSpec;
+use store::StoreError;
+use store::hosting::tasks::TaskFilter;
+
+use crate::Context;
+use crate::services::state::specs_on;
+
+/// Whether a host may read a tag, a manifest or a blob through a repository.
+pub(super) async fn allows(
+    context: &Context,
+    host: &HostId,
+    repository: &str,
+    reference: &str,
+) -> Result<bool, StoreError> {
+    let projects = context.store.host_rows(host.clone()).await?.map(|it| it.projects).unwrap_or_default();
+    let specs = projects.iter().flat_map(|it| specs_on(it, host));
+    let address = super::address(context);
+    let wanted: BTreeSet<_> =
+        specs.flat_map(|it| references(it, address, repository)).map(str::to_owned).collect();
+    let contents = |references| context.store.image_contents(repository.to_owned(), references);
+    if wanted.contains(reference) || contents(Some(wanted)).await?.contains(reference) {
+        return Ok(true);
+    }
+    // Repositories share their blobs, so the name alone does not decide about a digest.
+    Ok(builds_with(context, host, repository).await?
+        && (!reference.contains(':') || contents(None).await?.contains(reference)))
+}
+
+/// The tags and digests that a release names in a repository of the registry at `address`.
+fn references<'a>(spec: &'a ServiceSpec, address: &str, repository: &str) -> Vec<&'a str> {
+    let image = &spec.container.image;
+    let registry = image.registry().trim_end_matches(":443");
+    if ![BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry)
+        || image.repository() != repository
+    {
+        return Vec::new();
+    }
+    let named = image.digest().or(image.tag()).unwrap_or("latest");
+    spec.image_pins.values().map(String::as_str).chain([named]).collect()
+}
+
+/// Whether a running build of the host names a repository: as its target, a base image, a cache or an argument.
+async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Result<bool, StoreError> {
+    let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
+    for task in context.store.tasks(filter).await?.iter().filter(|it| it.host_id.as_ref() == Some(host)) {
+        let Some(sealed) = context.store.task_request(task.id.clone()).await? else { continue };
+        let request = context.sealer.open(&crate::tasks::sealed_as(&task.id), &sealed).ok();
+        let build = request.and_then(|it| serde_json::from_slice::<Build>(it.as_slice()).ok());
+        let Build { recipe, image, .. } = build.ok_or(StoreError::Corrupt("task request"))?;
+        let texts = [&image, &recipe.dockerfile].into_iter().chain(&recipe.cache_from).map(String::as_str);
+        let contexts = recipe.sources().filter_map(|it| match it {
+            host_proto::task::Source::Remote(url) => Some(url.as_str()),
+            host_proto::task::Source::Archive(_) => None,
+        });
+        if texts
+            .chain(contexts)
+            .chain(recipe.args.values().map(|it| it.expose()))
+            .any(|it| names(it, repository))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a word of `text` is the repository, alone or after a registry or a variable.
+fn names(text: &str, repository: &str) -> bool {
+    let mut words = text.split(|c: char| c.is_whitespace() || "\"'=,".contains(c));
+    words.any(|word| {
+        let word = word.trim_start_matches("docker-image://");
+        let path = word
+            .split_once('/')
+            .filter(|(first, _)| first.contains(['.', ':', '$']) || *first == "localhost");
+        path.map_or(word, |(_, path)| path).split([':', '@']).next() == Some(repository)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::names;
+
+    #[test]
+    fn a_build_names_only_whole_repositories() {
+        for text in [
+            "FROM m.example:5050/base/go:1 AS a",
+            "FROM ${REGISTRY}/base/go",
+            "COPY --from=m.example/base/go@sha256:0 a b",
+            "base/go",
+        ] {
+            assert!(names(text, "base/go"), "{text}");
+        }
+        for text in ["FROM m.example/base/golang", "FROM m.example/other/base/go", "FROM m.example/base/go/x"]
+        {
+            assert!(!names(text, "base/go"), "{text}");
+        }
+    }
+}

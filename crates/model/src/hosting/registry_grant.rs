@@ -1,0 +1,28 @@
+//! Which hosts and projects get the credential for a registry.
+
+use std::collections::BTreeSet;
+
+use host_proto::id::HostId;
+
+/// An admin's decision about one credential. A host gets it only for a project, and both must be listed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RegistryGrant {
+    /// Host IDs, [`Self::ADMIN`] or [`Self::ALL`]. Not names or labels, which operators can change.
+    pub hosts: BTreeSet<String>,
+    /// Project names, or [`Self::ALL`].
+    pub projects: BTreeSet<String>,
+}
+
+impl RegistryGrant {
+    /// Every host or project.
+    pub const ALL: &str = "@all";
+    /// Hosts that joined with an admin's join token.
+    pub const ADMIN: &str = "@admin";
+
+    /// Whether `host` gets the credential to pull or push for `project`.
+    pub fn allows(&self, host: &HostId, joined_by_admin: bool, project: &str) -> bool {
+        let hosts = [Self::ALL, host.as_str()].into_iter().chain(joined_by_admin.then_some(Self::ADMIN));
+        hosts.into_iter().any(|it| self.hosts.contains(it))
+            && [Self::ALL, project].into_iter().any(|it| self.projects.contains(it))
+    }
+}

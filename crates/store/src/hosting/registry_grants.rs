@@ -1,0 +1,105 @@
+//! Which hosts and projects get each registry credential, and which hosts an admin added.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::id::HostId;
+use model::hosting::RegistryGrant;
+
+use super::json;
+use crate::audit::{self, AuditEntry};
+use crate::error::StoreError;
+use crate::sql::{Connection, Row};
+use crate::store::Store;
+use crate::writer::Durability;
+
+/// The grants of all credentials.
+#[derive(Debug, Clone, Default)]
+pub struct RegistryGrants {
+    /// By registry. Every credential has an entry.
+    pub grants: BTreeMap<String, RegistryGrant>,
+    admin_hosts: BTreeSet<HostId>,
+}
+
+impl RegistryGrants {
+    /// Whether `host` gets the credential stored for `registry` on behalf of `project`.
+    pub fn allows(&self, registry: &str, host: &HostId, project: &str) -> bool {
+        self.grants.get(registry).is_some_and(|it| it.allows(host, self.admin_hosts.contains(host), project))
+    }
+}
+
+impl Store {
+    /// The grants of all credentials.
+    pub async fn registry_grants(&self) -> Result<RegistryGrants, StoreError> {
+        self.read_snapshot(|reader| {
+            let mut all = RegistryGrants::default();
+            let sql = "SELECT c.registry, g.kind, g.subject FROM registry_credential c
+                       LEFT JOIN registry_grant g ON g.registry = c.registry";
+            json::rows(&mut reader.conn.prepare_cached(sql)?, [], |row| {
+                let grant = all.grants.entry(row.get(0)?).or_default();
+                let is_host = row.get::<_, Option<String>>(1)?.is_some_and(|kind| kind == "host");
+                let subjects = if is_host { &mut grant.hosts } else { &mut grant.projects };
+                subjects.extend(row.get::<_, Option<String>>(2)?);
+                Ok(())
+            })?;
+            let mut hosts = reader.conn.prepare_cached("SELECT host_id FROM admin_host")?;
+            all.admin_hosts.extend(json::rows(&mut hosts, [], |row: &Row<'_>| {
+                json::parsed::<HostId>(row, 0, "host id")
+            })?);
+            Ok(all)
+        })
+        .await
+    }
+
+    /// Replaces the hosts of a grant, its projects, or both. Returns whether the credential exists. Durable.
+    pub async fn set_registry_grant(
+        &self,
+        registry: String,
+        hosts: Option<BTreeSet<String>>,
+        projects: Option<BTreeSet<String>>,
+        entry: AuditEntry,
+    ) -> Result<bool, StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            if !has_credential(db.conn, &registry)? {
+                return Ok(false);
+            }
+            for (kind, subjects) in [("host", &hosts), ("project", &projects)] {
+                let Some(subjects) = subjects else { continue };
+                db.conn.execute(
+                    "DELETE FROM registry_grant WHERE registry = ?1 AND kind = ?2",
+                    (&registry, kind),
+                )?;
+                for subject in subjects {
+                    db.conn.execute(INSERT, (&registry, kind, subject))?;
+                }
+            }
+            audit::record(db, &entry).map(|()| true)
+        })
+        .await
+    }
+}
+
+const INSERT: &str = "INSERT INTO registry_grant (registry, kind, subject) VALUES (?1, ?2, ?3)";
+
+pub(super) fn has_credential(conn: &Connection, registry: &str) -> Result<bool, StoreError> {
+    Ok(conn.prepare_cached("SELECT 1 FROM registry_credential WHERE registry = ?1")?.exists([registry])?)
+}
+
+/// A new credential is for every project, on the hosts that an admin added.
+pub(super) fn grant_default(conn: &Connection, registry: &str) -> Result<(), StoreError> {
+    conn.execute(INSERT, (registry, "host", RegistryGrant::ADMIN))?;
+    conn.execute(INSERT, (registry, "project", RegistryGrant::ALL))?;
+    Ok(())
+}
+
+/// Records whose token a machine joined with. One that an operator puts in a host's place loses that host's grants.
+pub(super) fn record_join(conn: &Connection, host: &HostId, created_by: &str) -> Result<(), StoreError> {
+    let sql = "SELECT 1 FROM account a WHERE a.role = 'admin' AND (a.name = ?1 OR a.name IN (
+                   SELECT created_by FROM api_token WHERE role = 'admin' AND label || '#' || id = ?1))";
+    let by_admin = conn.prepare_cached(sql)?.exists([created_by])?;
+    conn.execute("DELETE FROM admin_host WHERE host_id = ?1", [host.as_str()])?;
+    let sql = match by_admin {
+        true => "INSERT INTO admin_host (host_id) VALUES (?1)",
+        false => "DELETE FROM registry_grant WHERE kind = 'host' AND subject = ?1",
+    };
+    Ok(conn.execute(sql, [host.as_str()]).map(drop)?)
+}
