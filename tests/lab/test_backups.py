@@ -184,19 +184,24 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
     def path(backup):
         return backup["location"].removeprefix("s3:/")
 
+    def schedule(cron, keep):
+        plane.must("volumes", "schedule", "app/data", cron, "--mode", "live", "--target", "offsite", "--keep-last", str(keep))
+
+    leap_day = "0 0 29 2 *"
     lost, on_disk = offsite("lost"), back_up(plane, "app/data", "--mode", "live")
-    schedule = ("volumes", "schedule", "app/data", "*/2 * * * * *", "--mode", "live", "--target", "offsite", "--keep-last")
-    plane.must(*schedule, "100")
+    schedule("*/2 * * * * *", keep=100)
     wait_for("two scheduled backups", lambda: sum(it["scheduled"] for it in succeeded(plane)) >= 2, 120, pause=0.2)
-    # Retention runs after a backup, and this schedule starts none.
-    plane.must(*schedule[:3], "0 0 29 2 *", *schedule[4:], "1")
+    schedule(leap_day, keep=100)
     wait_for("no backup in progress", lambda: {state for state, _ in listed().values()} <= {"succeeded", "failed"}, 60, pause=0.2)
+    # Retention runs only after a backup, so the server backup has a schedule that keeps fewer than there are.
+    schedule(leap_day, keep=1)
     archive = plane.backup("before")
     plane.must("volumes", "unschedule", "app/data")
 
     commands = ("--dump-command", "cat /data/row", "--restore-command", "cat >/data/row")
     old_files, old_dump, dump = offsite("files", volume=SCRATCH), offsite("old dump", *commands), offsite("dump", *commands)
-    corrupt, newest = offsite("corrupt"), offsite("newest")
+    corrupt = offsite("corrupt")
+    offsite("newest")
     key = world.folder / "key.txt"
     key.write_text(plane.must("volumes", "export-key"))
     for backup in (old_files, old_dump):
@@ -226,7 +231,8 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
     earlier = [it["id"] for it in succeeded(plane) if it["scheduled"]]
     wanted |= {it["id"]: ("succeeded", "data") for it in (on_disk, offsite("after"), offsite("later"))}
     until("the backups under the restored schedule", listed, wanted)
-    plane.must(*schedule[:3], "0 0 29 2 *", *schedule[4:], "1")
+    check(len(earlier) >= 2, f"scheduled backups: {earlier}")
+    schedule(leap_day, keep=1)
     wanted[offsite("last")["id"]] = ("succeeded", "data")
     until("the backups under the confirmed schedule", listed, {name: it for name, it in wanted.items() if name not in earlier[1:]})
 
