@@ -86,6 +86,11 @@ pub(super) fn has_sections(root: &Node) -> bool {
     root.entries().iter().any(|entry| entry.key.split("::").next().is_some_and(is_section))
 }
 
+/// Whether a Collector encoded this. Until it has reported, its supervisor sends the merged files instead.
+pub(super) fn has_defaults(root: &Node) -> bool {
+    root.get("connectors").is_some() && root.at(&["service", "telemetry", "logs", "sampling"]).is_some()
+}
+
 fn is_section(key: &str) -> bool {
     key == "service" || Area::COMPONENTS.iter().any(|area| area.section() == Some(key))
 }

@@ -1,12 +1,14 @@
 //! The offer that returns a Collector to a configuration that did not come from this server. The empty map cannot do
 //! that: the upstream supervisor stops its Collector for it, even if local files define pipelines.
-
-use std::sync::Arc;
+//!
+//! Only a configuration as it was written can be offered again. A Collector's own report is its Go structs encoded again,
+//! which loses settings such as scrapers, operators, sampling policies and `enabled: false`.
 
 use model::document::tree::Node;
+use opamp_proto::wire::AgentConfigFile;
 
 use crate::bridge::Files;
-use crate::collector::pipelines;
+use crate::collector::{has_defaults, pipelines};
 use crate::redact::MASK;
 use crate::{ConfigFile, ConfigFiles, yaml};
 
@@ -16,17 +18,28 @@ pub fn local_only() -> Option<ConfigFiles> {
 }
 
 /// What to offer to an agent to make it run its `effective` configuration again. `is_remote`: some server gave it that
-/// one. `None` if it runs no pipelines, or if its secrets are masked and its local files cannot supply them.
+/// one. `None` if it runs no pipelines, or if the report is masked or lossy and its local files cannot replace it.
 pub fn restore(effective: &Files, is_remote: bool) -> Option<ConfigFiles> {
-    let parsed = effective.values().filter_map(|file| yaml::parse(&file.body).ok().flatten());
-    let root = crate::document::merge(parsed).filter(|root| collects(root))?;
-    let is_supervised = root.at(&["extensions", "opamp", "server", "ws", "endpoint"]).and_then(Node::text);
+    let parse = |file: &AgentConfigFile| yaml::parse(&file.body).ok().flatten();
+    // With `reports_raw_config` a Collector adds its configuration as written.
+    let raw = effective.get("raw").filter(|_| effective.contains_key("")).and_then(parse);
+    let root = raw.clone().or_else(|| crate::document::merge(effective.values().filter_map(parse)));
+    let root = root.filter(|root| collects(root))?;
+    let endpoint = root.at(&["extensions", "opamp", "server", "ws", "endpoint"]).and_then(Node::text);
     let is_supervised =
-        is_supervised.is_some_and(|url| url.contains("//127.0.0.1:") || url.contains("//localhost:"));
-    let files = match (is_supervised, is_remote) {
-        (true, false) => None,
-        (true, true) => unsupervised(effective, &root).map(|body| vec![ConfigFile::new("", None, body)]),
-        (false, _) => verbatim(effective),
+        endpoint.is_some_and(|url| url.contains("//127.0.0.1:") || url.contains("//localhost:"));
+    let single = |root: &Node| yaml::print(root).ok().map(|body| vec![ConfigFile::new("", None, body)]);
+    let files = if has_defaults(&root) || (is_supervised && !is_remote) {
+        None
+    } else if is_supervised {
+        // The supervisor adds these anew at each start.
+        let owned = ["server", "instance_uid", "ppid", "capabilities"];
+        let root = owned.iter().fold(root, |root, key| yaml::remove(&root, &["extensions", "opamp", key]));
+        single(&yaml::remove(&root, &["service", "telemetry", "resource"]))
+    } else if raw.is_some() {
+        single(&root)
+    } else {
+        verbatim(effective)
     };
     let files = files.filter(|files| !files.iter().any(|file| is_masked(&file.body)));
     files.and_then(|files| ConfigFiles::try_new(files).ok()).or_else(|| local_only().filter(|_| !is_remote))
@@ -54,25 +67,6 @@ fn verbatim(effective: &Files) -> Option<Vec<ConfigFile>> {
     files.collect()
 }
 
-/// The configuration without the parts that the supervisor adds anew at each start.
-fn unsupervised(effective: &Files, merged: &Arc<Node>) -> Option<String> {
-    // With `reports_raw_config` a Collector adds its configuration as written.
-    let raw = effective.get("raw").and_then(|file| yaml::parse(&file.body).ok().flatten());
-    let mut root = yaml::remove(raw.as_ref().unwrap_or(merged), &["extensions", "opamp"]);
-    let telemetry = root.at(&["service", "telemetry"]).and_then(|node| yaml::print(node).ok());
-    root = match telemetry.is_some_and(|text| is_masked(&text)) {
-        true => yaml::remove(&root, &["service", "telemetry"]),
-        false => yaml::remove(&root, &["service", "telemetry", "resource"]),
-    };
-    let text = yaml::print(&root).ok()?;
-    if raw.is_some() {
-        return Some(text);
-    }
-    // The Collector has expanded the values, so their dollar signs are literal. Secrets were stored as references.
-    let reference = |text: String, scheme| text.replace(&format!("$${{{scheme}:"), &format!("${{{scheme}:"));
-    Some(["secret", "env", "file"].into_iter().fold(text.replace('$', "$$"), reference))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,10 +89,17 @@ mod tests {
 
     #[test]
     fn the_configuration_of_another_server_is_offered_again_without_the_parts_of_the_supervisor() {
-        let body = offered(&[SUPERVISOR, LOGS, "x: ['${1}', '${secret:key}']"], true).unwrap();
+        let body = offered(&[SUPERVISOR, LOGS, "x: ['$${1}', '${secret:key}']"], true).unwrap();
         assert!(!body.contains("4711") && !body.contains("resource") && body.contains("- otlp"), "{body}");
         assert!(body.contains("\"$${1}\"") && body.contains("\"${secret:key}\""), "{body}");
         assert_eq!(offered(&[LOGS], true).unwrap(), LOGS);
+    }
+
+    #[test]
+    fn a_report_that_the_collector_encoded_is_never_offered() {
+        let encoded = "connectors: {}\nservice::telemetry::logs::sampling: {enabled: true}\n";
+        assert_eq!(offered(&[SUPERVISOR, LOGS, encoded], true), None);
+        assert_eq!(offered(&[LOGS, encoded], false).unwrap(), "{}\n");
     }
 
     #[test]

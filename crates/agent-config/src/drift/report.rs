@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use model::document::tree::{Meaning, Node, Value};
 
-use super::super::collector::is_template;
+use super::super::collector::{has_defaults, is_template};
 use super::scalar::{equivalent, may_be_zero};
 use super::{Drift, MAX_DRIFTS, agrees, has_secret_reference, is_escape, is_mask};
 
@@ -93,11 +93,6 @@ pub(super) fn compare(offered: &Node, reported: Option<&Node>, is_raw: bool) -> 
     let mut walk = Walk { drifts: Vec::new(), is_raw, has_defaults };
     walk.differs(&[], offered, reported);
     walk.drifts
-}
-
-/// Whether a Collector encoded this. Until it has reported, its supervisor sends the merged files instead.
-fn has_defaults(root: &Node) -> bool {
-    root.get("connectors").is_some() && root.at(&["service", "telemetry", "logs", "sampling"]).is_some()
 }
 
 struct Walk {

@@ -10,7 +10,7 @@ use agent_config::{ConfigFiles, restore};
 use bytes::Bytes;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::server::ConfigOffer;
-use opamp_proto::wire::{AgentConfigMap, AgentRemoteConfig, EffectiveConfig, Message as _};
+use opamp_proto::wire::{AgentConfigMap, EffectiveConfig, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use server_base::lock;
@@ -119,11 +119,13 @@ fn seal(secrets: &Secrets, effective: Option<&Bytes>, outsider: &Outsider) -> Op
         None => restore::local_only().filter(|_| outsider.is_collector && !outsider.is_remote)?,
     };
     // Stored secrets were scrubbed to their references, which this fills in again.
-    let offer = AgentRemoteConfig::decode(secrets.offer(&files).ok()?.encoded().clone()).ok()?;
-    Some((
-        offer.config_hash.to_vec(),
-        secrets.sealer.seal(SEALED_AS, &offer.config?.encode_to_vec()).ok()?.ciphertext,
-    ))
+    let encoded = secrets.render(&files).ok()?.to_wire().encode_to_vec();
+    // Viewers see the hash, and an unkeyed one would let them test guesses of secrets.
+    let hash = match Some(&files) == restore::local_only().as_ref() {
+        true => files.hash().to_vec(),
+        false => secrets.sealer.fingerprint(SEALED_AS, &encoded).to_vec(),
+    };
+    Some((hash, secrets.sealer.seal(SEALED_AS, &encoded).ok()?.ciphertext))
 }
 
 impl Configs {

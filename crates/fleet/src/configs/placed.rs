@@ -230,7 +230,7 @@ impl Placed {
             }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_stuck(id) => {
                 "the rollout was rolled back, but it keeps the revision: what it ran before cannot be rebuilt from its \
-                 effective configuration"
+                 effective configuration, which was masked or incomplete"
                     .to_owned()
             }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_aborted(id) => {
