@@ -1,7 +1,9 @@
 <!-- An agent and its configuration: where it stands and why, what it was offered against what it runs, where it drifted,
      and what can be done: pin it, let it go, take over what it runs. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import { api, type AgentDetail } from '../lib/api';
+  import { assignments } from '../lib/assignments';
   import { isCollectorExtension } from '../lib/capabilities';
   import { configs, type ConfigSummary, type Diff, type RevisionSummary } from '../lib/configs';
   import { fleet } from '../lib/fleet.svelte';
@@ -15,6 +17,7 @@
   import CodeView from './CodeView.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import DiffView from './DiffView.svelte';
+  import Impact from './Impact.svelte';
   import Notice from './Notice.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
@@ -72,6 +75,12 @@
     pin = { config, revision: revision ?? revisions[0]?.number ?? 0 };
   }
 
+  /** Requested once per choice, not on every refresh of the agent. */
+  const preview = $derived.by(() => {
+    const { config, revision } = pin;
+    return asking === 'pin' && revision ? untrack(() => assignments.previewPin(agent.instance_uid, config, revision)) : undefined;
+  });
+
   const path = $derived(`/agents/${encodeURIComponent(agent.instance_uid)}/config`);
   async function setPin(): Promise<void> {
     await api.write('PUT', path, { config: pin.config, revision: pin.revision }).finally(ondone);
@@ -97,7 +106,7 @@
     <p class="muted">
       {#if standing.config}Source: {#if pinned}an override, pinned to <a href={configHref(standing.config, standing.revision)}>{standing.config} revision {standing.revision}</a>.
       {:else if standing.assignment}<a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>, <a href={configHref(standing.config, standing.revision)}>{standing.config} revision {standing.revision}</a>.{/if}
-      {:else if standing.assignment}Waiting for its batch in <a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>.{/if}
+      {:else if standing.assignment}{standing.reason ? 'See' : 'Waiting for its batch in'} <a href={assignmentHref(standing.assignment)}>assignment {standing.assignment}</a>.{/if}
     </p>
   {/if}
   {#if whyNot}
@@ -135,6 +144,7 @@
 
 {#if asking === 'pin'}
   <ConfirmDialog title="Pin {called} to a revision" action="Pin {called} to {pin.config} revision {pin.revision}" command="muster agents override {shellQuote(agent.instance_uid)} {shellQuote(pin.config)} --revision {pin.revision}" why={pin.revision ? null : 'No configurations yet'} act={setPin} onclose={() => (asking = null)}>
+    {#await preview then impact}<Impact {impact} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
     <label>Configuration <select class="field" value={pin.config} onchange={(event) => void choose(event.currentTarget.value)}>{#each names as one (one.name)}<option value={one.name}>{one.name}</option>{/each}</select></label>
     <label>Revision <select class="field" bind:value={pin.revision}>{#each revisions as one (one.number)}<option value={one.number}>{one.number}: {oneLine(one.message, 50)}</option>{/each}</select></label>
     <p>The revision is offered immediately. Assignments do not apply until the agent is unpinned.</p>

@@ -12,6 +12,7 @@
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
   import SelectorInput from './SelectorInput.svelte';
   import StrategyFields from './StrategyFields.svelte';
@@ -48,7 +49,7 @@
   const named = (number: number): string => revisionName(revisions, number);
   /** What deleting with `clear` does. Other connection settings cannot be withdrawn. */
   const CLEARS: Record<string, string> = {
-    config: 'agents are offered an empty configuration. The effect depends on the agent; a Collector may stop.',
+    config: 'agents are offered an empty configuration. A Collector may stop, and an OpAMP Bridge deletes its resources from this configuration.',
     package: 'agents uninstall the package.',
     telemetry: 'agents stop sending their own telemetry.',
   };
@@ -89,12 +90,13 @@
     if (clear) ondone();
     else router.go('/assignments');
   }
-  /** Advisory, so a failure is ignored. Requested once per choice, not on every refresh of the assignment. */
+  /** Requested once per choice, not on every refresh of the assignment. A failure does not block the action. */
   const preview = $derived.by(() => {
-    if (asking !== 'roll') return null;
+    if (asking !== 'roll' && asking !== 'back') return null;
     const revision = to;
-    return untrack(() => assignments.preview({ ...assignment, revision }, assignment.id).catch(() => null));
+    return untrack(() => assignments.preview({ ...assignment, revision }, assignment.id));
   });
+  const cleared = $derived(asking === 'delete' && clear ? untrack(() => assignments.previewClear(assignment.id)) : undefined);
   const close = (): void => void (asking = null);
   const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'Batch size must be 1 to 100 percent.' : null);
 </script>
@@ -138,6 +140,7 @@
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
   <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent ?? formProblem(form)} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
+    {#await preview then found}<Impact impact={found?.impact} /><MissingComponents missing={found?.missing_components} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
     <label>Revision
       <select class="field" bind:value={to}>
         {#each others as one (one.number)}<option value={one.number}>{one.number}: {messageOf(one.number)}</option>{/each}
@@ -145,7 +148,6 @@
     </label>
     {@render batches()}
     {#if asking === 'roll'}<StrategyFields bind:form />{/if}
-    {#await preview then found}<MissingComponents missing={found?.missing_components} />{/await}
     <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : pace}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
@@ -159,6 +161,7 @@
   </ConfirmDialog>
 {:else if asking === 'delete'}
   <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
+    {#await cleared then impact}<Impact {impact} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
     <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>
     {#if clears}<label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}

@@ -27,7 +27,14 @@ export interface PreviewAgent {
   state?: string | null;
 }
 
+/** What a change deletes, stops or withholds. `detail` is the resource or the reason. */
+export type Impact = Record<'deleted_resources' | 'stopped_collectors' | 'withheld', {
+  total: number;
+  items: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { connected: boolean; detail: string })[];
+}>;
+
 export interface Preview {
+  impact?: Impact;
   matched: number;
   /** Would be given the revision; of those `changes` do not have it yet, and of those `offline` get it when they connect. */
   gets: number;
@@ -95,6 +102,9 @@ export const assignments = {
   create: (plan: Plan): Promise<Tagged<Assignment>> => api.write('POST', '/assignments', body(plan)),
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
+  previewClear: (id: string): Promise<Impact> => api.get(`${path(id)}/clear-preview`),
+  previewPin: async (uid: string, config: string, revision: number): Promise<Impact> =>
+    (await api.write<Impact>('POST', `/agents/${encodeURIComponent(uid)}/config/preview`, { config, revision })).value,
   agents: (id: string, state: string): Promise<Page<AssignedAgent>> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
   ofAgent: (uid: string): Promise<{ items: AgentAssignment[] }> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
   change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),

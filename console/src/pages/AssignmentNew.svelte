@@ -4,6 +4,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import Impact from '../components/Impact.svelte';
   import MissingComponents from '../components/MissingComponents.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PreviewTable from '../components/PreviewTable.svelte';
@@ -169,6 +170,7 @@
     <div class="reach" class:stale={!fresh}>
       <Section title="Preview" aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
         {#if preview}
+          <Impact impact={preview.impact} />
           <MissingComponents missing={preview.missing_components} />
           {#if preview.changes > 0}
             <ul class="effects">
