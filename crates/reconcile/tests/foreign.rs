@@ -1,5 +1,7 @@
 //! Other containers on a replica's volume, and the foreign containers that an adoption stops and restores.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
 mod world;
 
 use host_proto::desired::{DesiredRun, Original, Takeover};
@@ -88,7 +90,7 @@ fn a_foreign_writer_holds_back_first_starts_restarts_and_jobs() {
 
 #[test]
 fn state_8_a_takeover_stops_only_the_containers_that_it_names_and_restores_them() {
-    let mut world = World::new(state(0));
+    let mut world = World::settled(state(0));
     world.actual.foreign = [("db", true), ("app", true), ("init", false), ("other", true)]
         .map(|(id, runs)| compose_container(id, runs))
         .into();

@@ -44,6 +44,12 @@ fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
     if view.inventory.as_ref().and_then(|it| it.takeovers.get(&takeover.id)) == Some(&stop) {
         return Progress::Done;
     }
+    if view.inventory.is_none() {
+        return Progress::Failed(format!(
+            "the agent on {} does not support adoption; upgrade it",
+            view.host.name
+        ));
+    }
     let mut failed =
         view.items.iter().filter(|it| matches!(it.state, ItemState::Failed | ItemState::Refused));
     let failed = failed.find(|item| takeover.containers.iter().any(|it| it.id == item.id));

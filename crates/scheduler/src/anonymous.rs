@@ -41,10 +41,11 @@ pub(crate) fn unrecorded(world: &ProjectWorld, service: &Service, replica: &Repl
         engine_name: Some((VolumeOrigin::Anonymous, name.clone())),
         ..VolumeSpec::default()
     });
+    let engine_name = |spec: &VolumeSpec| spec.engine_name.clone().map(|(_, name)| name);
     let is_recorded = |spec: &VolumeSpec| {
         let mut here = world.volumes.iter().filter(|it| it.host_id == replica.host_id);
         // A restore renames the volume that a replica on its way out still reports.
-        here.any(|it| it.spec.engine_name == spec.engine_name || (it.spec.name == spec.name && !it.doomed))
+        here.any(|it| engine_name(&it.spec) == engine_name(spec) || (it.spec.name == spec.name && !it.doomed))
     };
     specs.filter(|spec| !is_recorded(spec)).collect()
 }

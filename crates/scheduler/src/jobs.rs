@@ -178,13 +178,16 @@ impl<'a> JobWorld<'a> {
             let blocker = pending
                 .get(name)
                 .or_else(|| dependencies(world, name).into_iter().find_map(|it| pending.get(it)));
-            let needed = || {
-                pending.keys().any(|it| dependencies(world, it).contains(name))
-                    || crate::storage::hands_over(world, service)
-            };
+            let needed = || pending.keys().any(|it| dependencies(world, it).contains(name));
             if let Some(what) = blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
             {
                 step.held.insert(service.id.clone(), what.clone());
+            }
+        }
+        // A removed service gives way to a successor that goes ahead, or that one would never get its volume.
+        for service in world.services.iter().filter(|it| world.wanted(it).release.is_none()) {
+            if crate::storage::successors(world, &service.id).any(|it| !step.held.contains_key(it)) {
+                step.held.remove(&service.id);
             }
         }
     }

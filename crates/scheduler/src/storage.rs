@@ -66,9 +66,14 @@ fn writes(world: &ProjectWorld, release: Option<&Release>, storage: &Storage) ->
     release.is_some_and(|release| written(world, release, None).iter().any(|it| it.storage.overlaps(storage)))
 }
 
+/// The release that a service is meant to run now, unless it is scaled to zero.
+fn active<'a>(world: &'a ProjectWorld, service: &Service) -> Option<&'a Release> {
+    world.wanted(service).release.filter(|it| it.spec.scale.count() > 0)
+}
+
 /// The services that are meant to write this storage now.
 fn wanted_writers<'a>(world: &'a ProjectWorld, storage: &'a Storage) -> impl Iterator<Item = &'a ServiceId> {
-    world.services.iter().filter(|it| writes(world, world.wanted(it).release, storage)).map(|it| &it.id)
+    world.services.iter().filter(|it| writes(world, active(world, it), storage)).map(|it| &it.id)
 }
 
 /// The update order of a release. Start-first needs every volume to be shared on purpose, since the new replica would
@@ -78,7 +83,8 @@ pub fn order<'a>(
     release: &Release,
     others: impl Iterator<Item = &'a Release> + Clone,
 ) -> Order {
-    let others = others.filter(|it| it.service_id != release.service_id);
+    let others = others
+        .filter(|it| it.service_id != release.service_id && it.spec.scale.count() > 0 && !it.spec.one_shot);
     let is_shared =
         |it: &Written<'_>| it.open || others.clone().any(|other| writes(world, Some(other), &it.storage));
     let may_overlap =
@@ -116,7 +122,7 @@ pub(crate) fn sole_writer(world: &ProjectWorld, release: &Release) -> BTreeMap<S
 pub(crate) fn predecessors<'a>(world: &'a ProjectWorld, release: &Release) -> Vec<&'a Replica> {
     let mine = written(world, release, None);
     let gives_up = |replica: &&Replica| {
-        let wanted = || world.service_of(replica).and_then(|it| world.wanted(it).release);
+        let wanted = || world.service_of(replica).and_then(|it| active(world, it));
         replica.service_id != release.service_id
             && mine.iter().any(|it| {
                 writes(world, world.release_of(replica), &it.storage) && !writes(world, wanted(), &it.storage)
@@ -125,10 +131,15 @@ pub(crate) fn predecessors<'a>(world: &'a ProjectWorld, release: &Release) -> Ve
     world.replicas.iter().filter(gives_up).collect()
 }
 
-/// Whether another service waits for this one to give up its data.
-pub(crate) fn hands_over(world: &ProjectWorld, service: &Service) -> bool {
-    let mut wanted = world.services.iter().filter_map(|it| world.wanted(it).release);
-    wanted.any(|release| predecessors(world, release).iter().any(|it| it.service_id == service.id))
+/// The services that wait for this one to give up its data.
+pub(crate) fn successors<'a>(
+    world: &'a ProjectWorld,
+    service: &'a ServiceId,
+) -> impl Iterator<Item = &'a ServiceId> {
+    let wanted = world.services.iter().filter_map(|it| active(world, it));
+    wanted
+        .filter(move |release| predecessors(world, release).iter().any(|it| it.service_id == *service))
+        .map(|it| &it.service_id)
 }
 
 /// Why a service cannot go back to a release on its own: a volume of that release has passed to another service.

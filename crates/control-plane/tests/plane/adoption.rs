@@ -170,6 +170,26 @@ async fn the_plan_leads_with_empty_volumes_and_deleted_files() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renamed_service_keeps_its_port_and_its_host_path() {
+    const WEB: &str = "{x-muster: {allow_host_paths: true}, services: {web: {image: 'web:1', ports: ['80:80'], volumes: ['/srv/web:/d']}}}";
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let mut hosts = Vec::new();
+    for name in ["h1", "h2"] {
+        hosts.push(host(&world, &api, name, json!({}), false).await);
+        api.call("PATCH", &format!("/hosts/{name}"), Some(json!({"allowed_paths": ["/srv"]}))).await;
+    }
+    says(&plan(&api, request(WEB)).await["destructive"][0], "may be empty; if the data is on another host");
+    deployed(&api, &WEB.replace("image:", "x-muster: {placement: {host: h2}}, image:")).await;
+    let renamed = WEB.replace("{web:", "{site:");
+    assert_eq!(plan(&api, request(&renamed)).await["destructive"], json!([]));
+    deployed(&api, &renamed).await;
+    assert_eq!(api.service("site").await.replicas[0].host, "h2");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_does_not_roll_back_onto_a_volume_that_another_has_taken_over() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;

@@ -100,10 +100,7 @@ async fn r36_the_version_that_both_know_stands_in_every_path() {
     let seen = Observer::new(engine).observe(None, &Look::default()).await;
     assert_eq!(seen.containers, Seen::Known(Vec::new()));
     let listed = fake.asked().into_iter().find(|line| line.contains("containers/json")).unwrap();
-    assert!(
-        listed.starts_with("GET /v1.48/containers/json?") && listed.contains("muster.host%3Dhst_1"),
-        "{listed}"
-    );
+    assert!(listed.starts_with("GET /v1.48/containers/json?all=true"), "{listed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,6 +176,18 @@ async fn state_8_a_container_with_our_labels_and_another_name_is_somebody_elses(
     let seen = Observer::new(engine).observe(Some(&state(2)), &Look::default()).await;
     let names: Vec<&str> = seen.containers.known().unwrap().iter().map(|it| &*it.name).collect();
     assert_eq!(names, ["shop-web-1", "shop-web-2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_8_a_replica_of_another_host_is_a_foreign_container() {
+    let mut other = summary(2, "running", "Up 1 minute");
+    other["Labels"]["muster.host"] = json!("hst_2");
+    other["Mounts"] = json!([{"Type": "volume", "Name": "data", "Destination": "/data", "RW": true}]);
+    let fake = healthy(vec![summary(1, "running", "Up 1 minute"), other]);
+    let seen = Observer::new(connect(&fake).await.unwrap()).observe(Some(&state(1)), &Look::default()).await;
+    let ours: Vec<&str> = seen.containers.known().unwrap().iter().map(|it| &*it.name).collect();
+    let foreign: Vec<&str> = seen.foreign.iter().map(|it| &*it.name).collect();
+    assert_eq!((ours, foreign), (vec!["shop-web-1"], vec!["shop-web-2"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,8 +41,8 @@ pub(crate) struct Known {
     pub(crate) taken: Arc<[Taken]>,
     /// Volumes of ours that it has beside those of its state; `None` until it says which.
     pub(crate) left_volumes: Option<Arc<[LeftVolume]>>,
-    /// The inventory that was stored last on this connection.
-    pub(crate) inventory: Option<Arc<Inventory>>,
+    /// What was last stored as its inventory on this connection.
+    pub(crate) inventory: Option<Arc<Option<Inventory>>>,
     /// Those that its engine refused since it connected.
     pub(crate) refused: Vec<Subnet>,
     /// Replicas that it has a container of and that are not its own.

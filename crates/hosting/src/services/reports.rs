@@ -86,10 +86,11 @@ impl Services {
     pub(crate) async fn heard_applied(&self, id: &HostId, applied: &StateApplied) -> Result<(), StoreError> {
         let now = clock::now();
         let stored = self.live.with(id, |entry| entry.known.inventory.clone());
-        let inventory = applied.inventory.as_ref().filter(|it| stored.as_deref() != Some(*it));
-        if let Some(inventory) = inventory {
-            self.store.put_inventory(id.clone(), inventory).await?;
-            self.live.with(id, |entry| entry.known.inventory = Some(inventory.clone().into()));
+        // An agent that lists volumes without an inventory predates it, and may have replaced one that sent it.
+        let is_news = applied.left_volumes.is_some() && stored.as_deref() != Some(&applied.inventory);
+        if is_news {
+            self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
+            self.live.with(id, |entry| entry.known.inventory = Some(applied.inventory.clone().into()));
         }
         let (changed, deleted) = self.live.with(id, |entry| {
             let known = &mut entry.known;
@@ -102,7 +103,7 @@ impl Services {
         self.heard_deleted(id, deleted).await?;
         self.forget_lost(id).await?;
         self.heard_replicas(id, &applied.replicas).await?;
-        if changed || inventory.is_some() {
+        if changed || is_news {
             // A port that is open, or cannot be opened, decides about deployments.
             self.look_at_all_of(id).await?;
             // And what volumes it has, about those which wait for a place.

@@ -74,6 +74,10 @@ pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, Stri
         ));
     }
     request.services.values().try_for_each(|spec| adopted.take_unmounted_paths(spec))?;
+    let absent = request.services.keys().filter(|name| containers.iter().all(|(_, it)| it.service != **name));
+    adopted.destructive.extend(
+        absent.map(|it| format!("{it} has no container, so any anonymous volume of it starts empty")),
+    );
     adopted.skip_known(world)?;
     Ok(adopted)
 }
@@ -172,7 +176,8 @@ impl Adopted {
             (None, Some(name), _) if is_sha256(name) => {
                 self.volumes.push(VolumeSpec {
                     name: format!("{}-{}:{}", compose.service, compose.number, old.target),
-                    engine_name: Some((VolumeOrigin::Anonymous, name.clone())),
+                    // Like every adopted volume, it is not ours to delete.
+                    engine_name: Some((VolumeOrigin::Named, name.clone())),
                     ..VolumeSpec::default()
                 });
                 true

@@ -24,8 +24,22 @@ impl Look<'_> {
                     self.dismiss(step, replica);
                 }
             }
-            None => replicas.iter().filter(|it| it.stays()).for_each(|it| self.dismiss(step, it)),
+            None => {
+                let leaving = replicas.iter().filter(|it| it.stays() && !self.awaits_successor(it));
+                leaving.for_each(|it| self.dismiss(step, it));
+            }
         }
+    }
+
+    /// A renamed service serves until its successor's container is created, which then dismisses it.
+    fn awaits_successor(&self, replica: &Replica) -> bool {
+        let is_coming = |service| {
+            let mut replicas = self.world.replicas_of(service).filter(|it| it.stays());
+            replicas.all(|it| it.phase == Phase::Preparing && it.host_id == replica.host_id)
+        };
+        replica.phase == Phase::Serving
+            && self.is_deployed()
+            && crate::storage::successors(self.world, &self.service.id).any(is_coming)
     }
 
     /// A replica's own way, whatever becomes of the others.

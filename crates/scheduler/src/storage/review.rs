@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use host_proto::inventory::{Storage, same_image};
-use model::hosting::{ProjectWorld, Release, Service};
-use model::service::{Mount, MountSource, VolumeOrigin, bind};
+use model::hosting::{ProjectWorld, Release, Service, VolumePlace};
+use model::service::{Mount, MountSource, Scale, VolumeOrigin, bind};
 
 use super::{Written, existing, holders, writes, written};
 use crate::left::{self, Left};
+use crate::place::matches_placement;
 use crate::world::HostView;
 
 /// A service that a deployment changes.
@@ -37,6 +38,7 @@ struct Review<'a> {
     world: &'a ProjectWorld,
     proposed: &'a [Proposed<'a>],
     hosts: &'a [HostView],
+    neighbours: &'a [ProjectWorld],
     findings: Findings,
 }
 
@@ -47,17 +49,18 @@ pub fn review(
     hosts: &[HostView],
     neighbours: &[ProjectWorld],
 ) -> Findings {
-    let mut review = Review { world, proposed, hosts, findings: Findings::default() };
+    let mut review = Review { world, proposed, hosts, neighbours, findings: Findings::default() };
     review.compose_projects();
     for one in proposed {
         let Some(release) = one.release else { continue };
         review.empty_volumes(one, release);
         for view in &one.hosts {
             review.moved_paths(one.service, release, view);
-            review.other_writers(one.service, release, view, neighbours);
+            review.other_writers(one.service, release, view);
         }
     }
     review.anonymous_volumes();
+    review.findings.destructive.dedup();
     review.findings.warnings.dedup();
     review.findings
 }
@@ -102,9 +105,21 @@ impl<'a> Review<'a> {
         let is_kept =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
         let mut lines = Vec::new();
-        for mount in written(self.world, release, None).iter().map(|it| it.mount) {
-            let Some(why) = one.hosts.first().and_then(|view| self.starts_empty(name, release, mount, view))
+        for Written { mount, storage, .. } in &written(self.world, release, None) {
+            let Some(why) = one.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
             else {
+                let before =
+                    self.current(one.service).into_iter().flat_map(|it| written(self.world, it, None));
+                let mut before =
+                    before.filter(|it| it.mount.target == mount.target && it.storage != *storage);
+                lines.extend(before.next().map(|it| {
+                    format!(
+                        "{name} mounts `{}` at {} instead of `{}`",
+                        source(mount),
+                        mount.target,
+                        source(it.mount)
+                    )
+                }));
                 continue;
             };
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
@@ -128,6 +143,10 @@ impl<'a> Review<'a> {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
         let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
         let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.doomed);
+        if release.spec.scale == Scale::Global && mount.bind_subpath().is_none() {
+            let is_new = spec.engine_name.is_none() && places.all(|it| it.host_id != view.host.id);
+            return is_new.then(|| "; each host of a global service has its own".to_owned());
+        }
         if let Some(path) = mount.bind_subpath() {
             let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
             let used = places.any(|it| {
@@ -148,9 +167,16 @@ impl<'a> Review<'a> {
                 .hosts
                 .iter()
                 .find(|it| it.inventory.as_ref().is_some_and(|it| it.volumes.contains(&name)));
-            return Some(
-                holder.map(|it| format!("; it does not use {name} on {}", it.host.name)).unwrap_or_default(),
-            );
+            let is_twin = |it: &VolumePlace| {
+                it.spec.name == *volume && it.spec.claims.iter().any(|(by, _)| by == service)
+            };
+            let twin = self
+                .neighbours
+                .iter()
+                .find(|it| it.project.id != world.project.id && it.volumes.iter().any(is_twin));
+            let unused = holder.map(|it| format!("{name} on {}", it.host.name));
+            let unused = unused.or_else(|| twin.map(|it| format!("the one of project {}", it.project.name)));
+            return Some(unused.map(|it| format!("; it does not use {it}")).unwrap_or_default());
         };
         if existing(world, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
             self.findings
@@ -186,8 +212,21 @@ impl<'a> Review<'a> {
                 self.findings
                     .destructive
                     .push(format!("{name} starts on {here}, without the data in {storage} on {there}"));
+            } else if hosts.is_empty() && self.could_be_elsewhere(release, storage, view) {
+                self.findings.destructive.push(format!(
+                    "{} uses {storage} on {}, which may be empty; if the data is on another host, set x-muster.placement.host",
+                    service.name, view.host.name
+                ));
             }
         }
+    }
+
+    /// Hosts do not report their directories, so nothing says which of several has a host path's data.
+    fn could_be_elsewhere(&self, release: &Release, storage: &Storage, view: &HostView) -> bool {
+        let adopted =
+            self.world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || it.contains(&storage.path));
+        let mut others = self.hosts.iter().filter(|it| it.host.id != view.host.id);
+        !adopted && release.spec.scale != Scale::Global && others.any(|it| matches_placement(release, it))
     }
 
     /// Anonymous volumes belong to a service name, so a renamed service does not get them.
@@ -232,13 +271,7 @@ impl<'a> Review<'a> {
     }
 
     /// The host would hold the container back. Saying so now spares the running release.
-    fn other_writers(
-        &mut self,
-        service: &Service,
-        release: &Release,
-        view: &HostView,
-        neighbours: &[ProjectWorld],
-    ) {
+    fn other_writers(&mut self, service: &Service, release: &Release, view: &HostView) {
         let (world, host, name) = (self.world, &view.host, &service.name);
         let image = release.spec.container.image.to_string();
         let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
@@ -253,7 +286,7 @@ impl<'a> Review<'a> {
                     .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
                 others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
             }
-            for project in neighbours.iter().filter(|it| it.project.id != world.project.id) {
+            for project in self.neighbours.iter().filter(|it| it.project.id != world.project.id) {
                 for replica in project
                     .replicas
                     .iter()

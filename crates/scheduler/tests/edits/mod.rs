@@ -1,7 +1,7 @@
 //! User edits on the simulated hosts of [`Editor`]. Two invariants hold at every container start: a volume has one
 //! writer, and no volume starts empty by surprise.
 
-use model::hosting::DeploymentState::Done;
+use model::hosting::DeploymentState::{Done, RolledBack};
 
 use crate::world::editor::{Editor, File, Rules, Service};
 
@@ -54,6 +54,19 @@ fn a_renamed_service_starts_only_after_the_old_one_has_exited() {
         (editor.running(), editor.violations),
         (vec!["h0 wiki/app".to_owned(), "h0 wiki/postgres".to_owned()], vec![])
     );
+}
+
+#[test]
+fn a_rename_to_an_image_that_is_missing_stops_nothing() {
+    let mut file = wiki();
+    let mut editor = running(&file);
+    (file.services[0].name, file.services[0].image) = ("postgres".to_owned(), "missing:1".to_owned());
+    editor.deploy(&file, false);
+    for _ in 0..10 {
+        editor.tick();
+        assert_eq!(editor.running(), ["h0 wiki/db", "h0 wiki/app"]);
+    }
+    assert_eq!(editor.settle("wiki"), Some(RolledBack));
 }
 
 #[test]

@@ -11,13 +11,17 @@ use crate::store::Store;
 use crate::writer::Durability;
 
 impl Store {
-    /// Records a host's inventory. A crash may lose it: the host reports it again when it reconnects.
-    pub async fn put_inventory(&self, host: HostId, inventory: &Inventory) -> Result<(), StoreError> {
-        let text = json::text(inventory, "inventory")?;
+    /// Records a host's inventory, or that it has none. A crash may lose it: the host reports it again when it reconnects.
+    pub async fn put_inventory(&self, host: HostId, inventory: Option<&Inventory>) -> Result<(), StoreError> {
+        let text = inventory.map(|it| json::text(it, "inventory")).transpose()?;
         self.write(Durability::Behind, 1, move |db| {
+            let Some(text) = &text else {
+                db.conn.execute("DELETE FROM host_inventory WHERE host_id = ?1", [host.as_str()])?;
+                return Ok(());
+            };
             let sql = "INSERT INTO host_inventory (host_id, inventory) SELECT id, ?2 FROM host WHERE id = ?1
                        ON CONFLICT (host_id) DO UPDATE SET inventory = excluded.inventory";
-            db.conn.prepare_cached(sql)?.execute((host.as_str(), &text))?;
+            db.conn.prepare_cached(sql)?.execute((host.as_str(), text))?;
             Ok(())
         })
         .await
@@ -28,7 +32,7 @@ impl Store {
         let load = self.host_loads(Some(vec![host.clone()]), false).await?.pop();
         let Some(mut inventory) = load.and_then(|it| it.inventory) else { return Ok(()) };
         inventory.volumes.retain(|it| !names.contains(it));
-        self.put_inventory(host, &inventory).await
+        self.put_inventory(host, Some(&inventory)).await
     }
 }
 

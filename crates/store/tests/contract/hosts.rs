@@ -1,6 +1,7 @@
 //! Hosts: joins happen once, tokens overlap as they should, generations only rise.
 
 use host_proto::id::HostId;
+use host_proto::inventory::Inventory;
 use host_proto::message::Facts;
 use host_proto::server::Ratchet;
 use model::hosting::JoinTokenState;
@@ -163,6 +164,25 @@ async fn a_session_leaves_its_secret_and_what_the_host_said() {
     let link = world.store.host_of_token(TokenHash::of("host-1"), UnixMillis(78)).await.unwrap().unwrap();
     assert_eq!((link.boot_id.as_str(), link.ratchet.newest.as_deref()), ("b1", Some("s2")));
     assert_eq!((link.host.facts.hostname.as_str(), link.host.last_seen), ("h", Some(UnixMillis(77))));
+}
+
+#[tokio::test]
+async fn an_inventory_is_replaced_pruned_and_forgotten() {
+    let world = open().await;
+    token(&world.store, "one").await;
+    world.store.join(attempt("one", "one", 1), entry()).await.unwrap();
+    let of = |names: &[&str]| Inventory {
+        volumes: names.iter().map(|it| (*it).to_owned()).collect(),
+        ..Inventory::default()
+    };
+    let stored = async || world.store.host_loads(None, false).await.unwrap().remove(0).inventory;
+    for (host, names) in [(1, ["a", "b"]), (1, ["b", "c"]), (9, ["of", "nobody"])] {
+        world.store.put_inventory(id(host), Some(&of(&names))).await.unwrap();
+    }
+    world.store.forget_volumes(id(1), vec!["b".to_owned()]).await.unwrap();
+    assert_eq!(stored().await, Some(of(&["c"])));
+    world.store.put_inventory(id(1), None).await.unwrap();
+    assert_eq!(stored().await, None);
 }
 
 #[tokio::test]

@@ -454,7 +454,7 @@ fn planned_service(
         service,
         is_new_service,
         is_new_release: kept.is_none(),
-        adopted: super::storage::describe(world, &wished.spec.container.mounts),
+        adopted: super::storage::describe(world, wished),
         release: Some(kept.unwrap_or(release)),
         change,
         changes,

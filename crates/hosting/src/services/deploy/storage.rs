@@ -104,11 +104,10 @@ pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
                 continue;
             };
             spec.container.uploads.remove(subpath);
-            *mount = Mount::new(
-                mount.target.clone(),
-                MountSource::HostPath { path, create: true },
-                mount.read_only,
-            );
+            // An adopted directory that is missing is an error, not a reason to start empty.
+            let create = !adoption.paths.contains_key(subpath);
+            *mount =
+                Mount::new(mount.target.clone(), MountSource::HostPath { path, create }, mount.read_only);
             in_place = true;
         }
         if in_place {
@@ -122,7 +121,7 @@ pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
 }
 
 /// What a service takes over from Docker Compose, for the plan.
-pub(super) fn describe(world: &ProjectWorld, mounts: &[Mount]) -> Vec<String> {
+pub(super) fn describe(world: &ProjectWorld, service: &Service) -> Vec<String> {
     let Some(adoption) = &world.adoption else { return Vec::new() };
     let line = |mount: &Mount| match &mount.source {
         MountSource::HostPath { path, .. } if adoption.contains(path) => {
@@ -135,5 +134,13 @@ pub(super) fn describe(world: &ProjectWorld, mounts: &[Mount]) -> Vec<String> {
         }
         _ => None,
     };
-    mounts.iter().filter_map(line).collect()
+    let anonymous = world.volumes.iter().filter(|_| adoption.pending.is_some()).filter_map(|it| {
+        let (number, target) =
+            it.spec.name.strip_prefix(&service.name)?.strip_prefix('-')?.split_once(':')?;
+        number
+            .parse::<u32>()
+            .is_ok()
+            .then(|| format!("{target}: the existing anonymous volume of replica {number}"))
+    });
+    service.spec.container.mounts.iter().filter_map(line).chain(anonymous).collect()
 }

@@ -197,11 +197,12 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
     let DeployedService { name, from, to, state, reason, waits_for, ready, wanted, old_ready } = service;
     // Nothing waits in a deployment that is over.
     let left = match deployment {
+        "rolled back" if state == "done" => Some("rolled back"),
         "rolled back" => Some("unchanged"),
         "superseded" => Some("superseded"),
         _ => None,
     };
-    if let Some(left) = left.filter(|_| state == "waiting") {
+    if let Some(left) = left.filter(|left| state == "waiting" || *left == "rolled back") {
         let release = from.map_or_else(|| "not deployed".to_owned(), |from| format!("release {from}"));
         return format!("{}: {left}, {release}", safe(name));
     }
@@ -300,6 +301,8 @@ mod tests {
         assert_eq!(service_line(&failed), "web: failed, release 3 to 4, 1 of 2 ready: no image");
         let gone = DeployedService { to: None, waits_for: None, ..service };
         assert_eq!(service_line(&gone), "web: waiting, release 3 is removed");
+        let undone = DeployedService { state: "done".to_owned(), ..gone.clone() };
+        assert_eq!(super::service_line(&undone, "rolled back"), "web: rolled back, release 3");
         let done = DeployedService { state: "done".to_owned(), from: None, ..gone };
         assert_eq!(service_line(&done), "web: done, removed");
     }
