@@ -1,0 +1,118 @@
+"""The Operator's OpAMP Bridge on a real kube-apiserver: no change deletes a resource that no operator asked to delete."""
+
+import json
+import os
+import random
+import subprocess
+
+from kubernetes import REPORTING, TOOLS, Bridge, Cluster, Json, resource
+from muster import Muster, binary
+from world import FULL, World, check, equal, full_only, starts_first, wait_for
+
+PLAIN = "receivers: {nop: }\nexporters: {nop: }\nservice: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}\n"
+ORIGINAL = {"a": "original", "b": "original", "c": "original"}
+AT_ONCE = {"batch_percent": 100, "strategy": {"soak_seconds": 0}}
+WITH_ROLLBACK = {"batch_percent": 100, "strategy": {"soak_seconds": 3600, "on_failure": "rollback"}}
+
+
+def unready() -> str | None:
+    return "kube-apiserver is missing; run MUSTER_TEST_FULL=1 tools/bootstrap test" if FULL and not TOOLS.exists() else None
+
+
+def start(world: World, scheme: str, *revisions: dict[str, str]) -> tuple[Muster, Cluster, Bridge]:
+    """Three managed resources, `plain`, and `web` with these images by resource. The image `delete` deletes it."""
+    server, cluster = Muster(world), Cluster(world)
+    for name, image in ORIGINAL.items():
+        cluster.create(name, image)
+    server.api("POST", "/api/v1/configs", {"name": "plain", "files": [{"name": "collector.yaml", "body": PLAIN}]})
+    for number, images in enumerate(revisions):
+        bodies = {name: "$patch: delete\n" if image == "delete" else json.dumps(resource(name, image)) for name, image in images.items()}
+        files = {"files": [{"name": f"default/{name}", "body": body} for name, body in bodies.items()]}
+        server.api("POST", *(("/api/v1/configs/web/revisions", files) if number else ("/api/v1/configs", {"name": "web", **files})))
+    return server, cluster, Bridge(cluster, server, scheme)
+
+
+def assign(server: Muster, config: str, revision: int, how: Json, priority: int = 0) -> str:
+    made = server.api("POST", "/api/v1/assignments", {"config": config, "revision": revision, "selector": "", "priority": priority, **how})
+    return f"/api/v1/assignments/{made['id']}"
+
+
+def cli(server: Muster, *words: str) -> str:
+    """Standard error, then standard output."""
+    env = {"PATH": os.environ["PATH"], "HOME": str(server.world.folder), "MUSTER_URL": server.ready["console"], "MUSTER_TOKEN": server.token}
+    done = subprocess.run([binary(), *words], env=env, capture_output=True, text=True, timeout=120)
+    check(done.returncode == 0, f"{words}: {done.stdout}{done.stderr}")
+    return done.stderr + done.stdout
+
+
+@full_only
+@starts_first
+def test_bridge_over_http_keeps_and_restores_its_resources(world: World) -> None:
+    server, cluster, bridge = start(world, "http", {"a": "bad", "b": "typo", "c": "delete"}, {"a": "two"})
+    cluster.create("watched", "theirs", REPORTING)
+    expected = ORIGINAL | {"watched": "theirs"}
+    assign(server, "plain", 1, AT_ONCE, priority=-1)
+    check("OpenTelemetryCollector resources" in bridge.until("not configurable")["reason"], "the reason is given")
+
+    cluster.set_image("a", "edited")
+    expected["a"] = "edited"
+    for words in (["assignments", "create", "web", "--all"], ["agents", "override", bridge.uid, "web"]):
+        plan = cli(server, *words, "--revision", "1", "--dry-run").splitlines()
+        check(plan[0] == "Deletes 1 Kubernetes resource:" and plan[1].endswith("default/c"), f"the plan is {plan}")
+    path = assign(server, "web", 1, WITH_ROLLBACK)
+    wait_for("the rollback", lambda: server.api("GET", path)["state"] == "rolled back", 120)
+    wait_for("the resources as they were", lambda: equal(cluster.images(), expected, "images") or True)
+
+    server.api("POST", f"{path}/revision", {"revision": 2, "batch_percent": 100, "strategy": {"soak_seconds": 0, "on_failure": "pause"}})
+    bridge.until("in sync")
+    cluster.create("d", "fourth")
+    bridge.restart()
+    bridge.until("in sync")
+    wait_for("no drift", lambda: server.detail(bridge.uid)["drift"] == [])
+    expected |= {"a": "two", "d": "fourth"}
+    equal(cluster.images(), expected, "images after a restart")
+
+    plan = cli(server, "assignments", "rm", "web", "--clear", "--yes").splitlines()
+    equal({line.rpartition(": ")[2] for line in plan if "): " in line}, {"default/a"}, f"deletions in {plan}")
+    del expected["a"]
+    wait_for("the deletion", lambda: equal(cluster.images(), expected, "images") or True)
+
+
+@full_only
+@starts_first
+def test_bridge_loses_no_resource_in_a_random_sequence(world: World) -> None:
+    revisions = [{"a": "one"}, {"a": "two", "new": "two"}, {"b": "typo", "new": "three"}, {"b": "four"}]
+    server, cluster, bridge = start(world, "ws", *revisions)
+    seed = int(os.environ.get("MUSTER_TEST_SEED", "1"))
+    choose, paths, theirs = random.Random(seed), [], {"c": "original"}
+    # The API server gives a resource a new uid if it is deleted and created again.
+    uids: dict[str, str] = {}
+    states = []
+    for step in range(60):
+        config, revision = choose.choice([("plain", 1), *(("web", number + 1) for number in range(len(revisions)))])
+        action = choose.choice(["assign", "assign", "revision", "revision", "pin", "unpin", "restart", "server", "create"])
+        if action == "assign":
+            paths.append(assign(server, config, revision, choose.choice([AT_ONCE, WITH_ROLLBACK]), priority=step))
+        elif action == "revision" and paths:
+            server.call("POST", f"{paths[-1]}/revision", {"revision": revision}, server.token)
+        elif action == "pin":
+            server.api("PUT", f"/api/v1/agents/{bridge.uid}/config", {"config": config, "revision": revision})
+        elif action == "unpin":
+            server.call("DELETE", f"/api/v1/agents/{bridge.uid}/config", None, server.token)
+        elif action == "restart":
+            bridge.restart()
+        elif action == "server":
+            server.child.stop()
+            server.start()
+            wait_for("a reconnect", lambda: server.detail(bridge.uid)["state"] == "connected", 120)
+        elif action == "create":
+            theirs[f"kubectl-{step}"] = "theirs"
+            cluster.create(f"kubectl-{step}", "theirs")
+        if choose.random() < 0.7:
+            states.append(bridge.until("in sync", "failed", "not configurable", "drifted", "unmanaged")["state"])
+        now = {name: item["metadata"]["uid"] for name, item in cluster.resources().items()}
+        where = f"seed {seed}, step {step} ({action})"
+        check(now.items() >= uids.items() and now.keys() >= ORIGINAL.keys(), f"{where}: had {uids}, has {now}")
+        check(cluster.images().items() >= theirs.items(), f"{where}: {cluster.images()} lacks some of {theirs}")
+        uids = now
+    check(states.count("in sync") >= 5, f"few offers were applied: {states}")
