@@ -99,7 +99,7 @@ def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_cons
 
     broken = STACK.replace("image: lab/app:v1", "image: lab/app:v1\n    command: /bin/false")
     code, said = run("adopt", "h2", "wiki", "--yes", text=broken)
-    check(code == 1 and "the Compose containers are running again" in said, said)
+    check(code == 1 and "the Compose containers are as they were before" in said, said)
     equal(originals(host), {(True, "always")}, "the originals after a failed adoption")
     writer.until_writing()
 

@@ -108,7 +108,7 @@ class Wire:
         if "table bridge lab" in run("nsenter", f"--net={self.path}", "nft", "list", "tables"):
             return
         self.ip(f"""link set lo up
-link add bridge type bridge forward_delay 0 mcast_snooping 0
+link add bridge address 02:50:50:00:ff:fe type bridge forward_delay 0 mcast_snooping 0
 addr add {CLIENT}/24 dev bridge
 addr add fd50:50::fe/64 dev bridge nodad
 link set bridge up

@@ -14,7 +14,7 @@ const SYSTEM_PATHS: [&str; 7] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp"
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Inventory {
-    /// Names of all volumes except anonymous ones and those that are private to a project.
+    /// Names of all volumes except anonymous ones.
     pub volumes: BTreeSet<String>,
     /// Containers of Compose projects, and other foreign containers that run and mount something.
     pub containers: Vec<ForeignContainer>,
@@ -49,7 +49,7 @@ pub struct ForeignContainer {
     pub running: bool,
     /// Set if Docker Compose created it.
     pub compose: Option<ComposeService>,
-    /// Its volumes and bind mounts.
+    /// Its volumes and bind mounts. A volume that binds a host path is listed as both.
     pub mounts: Vec<StorageMount>,
 }
 

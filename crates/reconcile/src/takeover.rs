@@ -65,11 +65,10 @@ fn action(actual: &Actual, takeover: &Takeover, original: &Original) -> Option<A
 /// What the host reports besides its replicas; `None` while the engine does not answer.
 pub fn inventory(desired: &DesiredState, actual: &Actual) -> Option<Inventory> {
     let volumes = actual.containers.known().and(actual.volumes.known())?;
-    let named = volumes.ours.values().filter(|it| !it.starts_with("muster-"));
     let is_done =
         |it: &&Takeover| it.containers.iter().all(|original| action(actual, it, original).is_none());
     let mut inventory = Inventory {
-        volumes: named.chain(&volumes.foreign).filter(|it| !is_sha256(it)).cloned().collect(),
+        volumes: volumes.ours.values().chain(&volumes.foreign).filter(|it| !is_sha256(it)).cloned().collect(),
         containers: actual.foreign.clone(),
         takeovers: desired.takeovers.iter().filter(is_done).map(|it| (it.id.clone(), it.stop)).collect(),
         truncated: false,

@@ -89,6 +89,18 @@ fn a_foreign_writer_holds_back_first_starts_restarts_and_jobs() {
 }
 
 #[test]
+fn a_volume_that_binds_a_host_path_waits_for_the_writer_of_that_path() {
+    let mut world = rivals();
+    world.desired.volumes[0].options =
+        serde_json::from_value(json!({"o": "bind", "device": "/srv/pg"})).unwrap();
+    let mut other = ForeignContainer { image: "nginx:2".to_owned(), ..compose_container("db", true) };
+    other.mounts[0].storage = Storage::host_path("/srv/pg");
+    world.actual.foreign.push(other);
+    world.settle();
+    assert_eq!(running(&mut world), [""; 0]);
+}
+
+#[test]
 fn state_8_a_takeover_stops_only_the_containers_that_it_names_and_restores_them() {
     let mut world = World::settled(state(0));
     world.actual.foreign = [("db", true), ("app", true), ("init", false), ("other", true)]

@@ -1,14 +1,15 @@
-//! The course of an adoption. The original containers stop before the first replica is created. They stay stopped if
-//! the deployment succeeds, and are restored once the project has nothing left to run.
+//! The course of an adoption. The replicas' containers are created first, so that a missing image stops nothing. Then the
+//! original containers stop, and the replicas start. The originals stay stopped if the deployment succeeds, and are
+//! restored once the project has nothing left to run.
 
 mod plan;
 
 use std::time::Duration;
 
 use host_proto::desired::Takeover;
-use host_proto::report::ItemState;
+use host_proto::report::{ItemState, ReplicaState};
 use model::UnixMillis;
-use model::hosting::{ProjectWorld, Release};
+use model::hosting::{Phase, ProjectWorld, Release};
 use model::service::MountSource;
 
 pub use plan::{Adopted, Request, plan};
@@ -17,8 +18,8 @@ use crate::place::Refusal;
 use crate::step::Change;
 use crate::world::{HostView, Presence};
 
-/// How long the original containers may take to stop.
-const STOP_DEADLINE: Duration = Duration::from_mins(15);
+/// How long pulling the images and stopping the original containers may take.
+const STOP_DEADLINE: Duration = Duration::from_mins(30);
 
 /// How far the host is with the original containers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +29,21 @@ pub(crate) enum Progress {
     Failed(String),
 }
 
-/// What the host is to do with the original containers now.
+/// The original containers of an adoption that is in progress.
+pub(crate) fn pending(world: &ProjectWorld) -> Option<&Takeover> {
+    world.adoption.as_ref()?.pending.as_ref()
+}
+
+/// What the host is to do with the original containers now; `None` leaves them as they are.
 pub(crate) fn takeover(world: &ProjectWorld) -> Option<Takeover> {
-    let pending = world.adoption.as_ref()?.pending.as_ref()?;
-    let stop = world.containers().next().is_some()
-        || world.services.iter().any(|it| world.wanted(it).release.is_some());
-    Some(Takeover { stop, ..pending.clone() })
+    let pending = pending(world)?;
+    let stop = world.services.iter().any(|it| world.wanted(it).release.is_some());
+    let staying = || world.replicas.iter().filter(|it| it.stays());
+    let created =
+        staying().next().is_some() && staying().all(|it| it.is_made() && it.state() != ReplicaState::Failed);
+    let begun = !world.jobs.is_empty() || staying().any(|it| it.phase != Phase::Preparing);
+    let due = if stop { created || begun } else { world.containers().next().is_none() };
+    due.then(|| Takeover { stop, ..pending.clone() })
 }
 
 fn view<'a>(world: &ProjectWorld, hosts: &'a [HostView]) -> Option<&'a HostView> {
@@ -61,11 +71,11 @@ fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
     blind.or(failed).map_or(Progress::Waiting, Progress::Failed)
 }
 
-/// Whether the original containers have stopped, so that replicas can be created.
+/// Whether the original containers have stopped, so that replicas can start.
 pub(crate) fn stopped(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Progress {
-    let Some((takeover, view)) = takeover(world).zip(view(world, hosts)) else { return Progress::Done };
+    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Progress::Done };
     let late = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
-    match progress(&takeover, true, view) {
+    match progress(takeover, true, view) {
         Progress::Waiting if late => {
             Progress::Failed("the Compose containers did not stop in time".to_owned())
         }
@@ -76,17 +86,15 @@ pub(crate) fn stopped(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis)
 
 /// What a rollback adds to its reason about the original containers; `None` while it waits for them.
 pub(crate) fn restored(world: &ProjectWorld, hosts: &[HostView]) -> Option<String> {
-    let Some((takeover, view)) = takeover(world).zip(view(world, hosts)) else { return Some(String::new()) };
+    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Some(String::new()) };
     let runs =
         |id: &str| view.inventory.iter().flat_map(|it| &it.containers).any(|it| it.id == id && it.running);
-    match (
-        progress(&takeover, false, view),
-        takeover.containers.iter().find(|it| it.running && !runs(&it.id)),
-    ) {
+    match (progress(takeover, false, view), takeover.containers.iter().find(|it| it.running && !runs(&it.id)))
+    {
         (Progress::Waiting, _) => None,
         (Progress::Failed(why), _) => Some(format!("; the Compose containers are not restored yet: {why}")),
         (Progress::Done, Some(down)) => Some(format!("; the Compose container {} is not running", down.name)),
-        (Progress::Done, None) => Some("; the Compose containers are running again".to_owned()),
+        (Progress::Done, None) => Some("; the Compose containers are as they were before".to_owned()),
     }
 }
 

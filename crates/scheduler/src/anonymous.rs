@@ -1,7 +1,7 @@
 //! Anonymous volumes, such as an image's `VOLUME`. The engine creates them and the host reports them. Each is recorded
 //! as a project volume named `<service>-<number>:<mount point>` and passed to the next replica of that number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::HostId;
 use model::hosting::{ProjectWorld, Replica, Service, VolumePlace};
@@ -19,6 +19,11 @@ fn recorded<'a>(
         .iter()
         .filter(|it| !it.doomed)
         .filter_map(move |it| Some((it.spec.name.strip_prefix(&prefix)?, it)))
+}
+
+/// The mount points at which the first replica of a service has volumes.
+pub(crate) fn targets<'a>(world: &'a ProjectWorld, service: &Service) -> BTreeSet<&'a str> {
+    recorded(world, service, 1).map(|(target, _)| target).collect()
 }
 
 /// Engine names of the volumes that a replica inherits, by mount point.

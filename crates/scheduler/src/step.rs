@@ -16,7 +16,7 @@ use model::hosting::{
 };
 use model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 
-use crate::adoption::{self, Progress};
+use crate::adoption;
 use crate::anonymous;
 use crate::blocks::{can_move, lost};
 use crate::global::{Slots, slots};
@@ -293,11 +293,6 @@ impl Look<'_> {
 
     /// Adds a replica, or says why that cannot be.
     fn add(&self, step: &mut Step, failed: &mut Failures, number: u32, release: &Release, phase: Phase) {
-        match adoption::stopped(self.world, self.hosts, self.now) {
-            Progress::Done => {}
-            Progress::Waiting => return step.wait(self.service, "the Compose containers to stop"),
-            Progress::Failed(why) => return self.fail(step, failed, why),
-        }
         let coming = |change: &Change| match change {
             Change::Add { service_id, host_id, .. } if *service_id == self.service.id => {
                 Some(host_id.clone())
@@ -313,7 +308,13 @@ impl Look<'_> {
                 service_id: self.service.id.clone(),
                 release_id: release.id.clone(),
                 number,
-                phase: if self.predecessors(release, &host_id).is_empty() { phase } else { Phase::Preparing },
+                phase: if self.predecessors(release, &host_id).is_empty()
+                    && adoption::pending(self.world).is_none()
+                {
+                    phase
+                } else {
+                    Phase::Preparing
+                },
                 host_id,
             }),
             None if placed.soon => {

@@ -62,6 +62,14 @@ fn written<'a>(world: &ProjectWorld, release: &'a Release, host: Option<&HostId>
     spec.container.mounts.iter().filter_map(of).collect()
 }
 
+/// What a release writes on a host. A volume that binds a host path is listed as both.
+fn written_on<'a>(world: &ProjectWorld, release: &'a Release, host: &HostId) -> Vec<Written<'a>> {
+    let bound = written(world, release, None).into_iter();
+    let bound = bound
+        .filter(|it| it.storage.volume.is_none() && matches!(it.mount.source, MountSource::Volume { .. }));
+    written(world, release, Some(host)).into_iter().chain(bound).collect()
+}
+
 fn writes(world: &ProjectWorld, release: Option<&Release>, storage: &Storage) -> bool {
     release.is_some_and(|release| written(world, release, None).iter().any(|it| it.storage.overlaps(storage)))
 }
@@ -101,8 +109,13 @@ pub(crate) fn wanted_order(world: &ProjectWorld, release: &Release) -> Order {
     order(world, release, world.services.iter().filter_map(|it| world.wanted(it).release))
 }
 
-/// The exclusive mounts of a release by target, each with the services that may write it too.
-pub(crate) fn sole_writer(world: &ProjectWorld, release: &Release) -> BTreeMap<String, BTreeSet<ServiceId>> {
+/// The exclusive mounts of a replica by target, each with the services that may write it too.
+pub(crate) fn sole_writer(
+    world: &ProjectWorld,
+    service: &Service,
+    release: &Release,
+    replica: &Replica,
+) -> BTreeMap<String, BTreeSet<ServiceId>> {
     let own = &release.service_id;
     let exclusive = written(world, release, None).into_iter().filter(|it| !it.open).map(|it| {
         let mut except: BTreeSet<ServiceId> = wanted_writers(world, &it.storage).cloned().collect();
@@ -114,7 +127,10 @@ pub(crate) fn sole_writer(world: &ProjectWorld, release: &Release) -> BTreeMap<S
         }
         (it.mount.target.clone(), except)
     });
-    exclusive.collect()
+    let anonymous = crate::anonymous::inherited(world, service, replica).into_keys();
+    let anonymous =
+        anonymous.filter(|it| release.spec.container.mounts.iter().all(|mount| mount.target != *it));
+    exclusive.chain(anonymous.map(|it| (it, BTreeSet::new()))).collect()
 }
 
 /// Replicas of other services that write data which is passing to this release, as after a rename. They must be gone

@@ -153,7 +153,7 @@ impl SimHost {
             net_selftest: None,
             blocks: None,
             left_volumes: None,
-inventory: None,
+            inventory: None,
             duration_ms: 1,
         };
         self.seen.states.fetch_add(1, Ordering::Relaxed);

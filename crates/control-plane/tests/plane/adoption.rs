@@ -1,6 +1,6 @@
 //! Data that exists before a deployment: foreign volumes and containers, Compose projects, and what the plan says of them.
 
-use host_proto::desired::MountSource;
+use host_proto::desired::{DesiredRun, MountSource};
 use host_proto::inventory::Inventory;
 use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
@@ -20,7 +20,7 @@ const STACK: &str = "{services: {db: {image: 'db:1', volumes: ['data:/data']}, \
 fn compose_project() -> Value {
     let container = |service: &str, mounts: Value| {
         let compose = json!({"project": "shop", "service": service, "number": 1, "directory": "/srv/shop", "restart": "always"});
-        json!({"id": service, "name": format!("shop-{service}-1"), "running": true, "compose": compose, "mounts": mounts})
+        json!({"id": service, "name": format!("shop-{service}-1"), "image": format!("{service}:1"), "running": true, "compose": compose, "mounts": mounts})
     };
     let db = json!([{"storage": {"volume": "shop_data"}, "target": "/data"}, {"storage": {"volume": "a".repeat(64)}, "target": "/logs"}]);
     let app = json!([{"storage": {"path": "/srv/shop/files"}, "target": "/files"}]);
@@ -204,6 +204,31 @@ async fn a_service_does_not_roll_back_onto_a_volume_that_another_has_taken_over(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_that_binds_a_host_path_is_that_path_and_an_exited_service_is_not_rerun_by_surprise() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let mut inventory = compose_project();
+    inventory["containers"][0]["mounts"][1] = json!({"storage": {"path": "/srv/pg"}, "target": "/data"});
+    (inventory["containers"][1]["running"], inventory["containers"][1]["compose"]["restart"]) =
+        (false.into(), "no".into());
+    let _host = host(&world, &api, "h2", inventory, true).await;
+    let bound = STACK.replace("{data: {}}", "{data: {driver_opts: {type: none, o: bind, device: /srv/pg}}}");
+    let planned = async |mut request: Value| {
+        request["allow_host_access"] = true.into();
+        plan(&api, request).await
+    };
+    says(&planned(request(&bound)).await["refusals"][0], "/srv/pg on h2 is in use by container shop-db-1");
+    says(
+        &planned(adopt(&bound)).await["refusals"][0],
+        "shop-app-1 has exited, but Muster would keep restarting app",
+    );
+    let once = planned(adopt(&bound.replace("depends_on", "restart: 'no', depends_on"))).await;
+    assert_eq!((&once["refusals"], once["destructive"].as_array().unwrap().len()), (&json!([]), 1), "{once}");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
@@ -239,9 +264,16 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     let h2 = host(&world, &api, "h2", compose_project(), true).await;
     let listed = async || api.call("GET", "/hosts/h2/compose-projects", None).await.1["items"][0].clone();
     h2.seen.lock().unwrap().fates.insert("docker.io/library/db:2".to_owned(), Fate::Unhealthy);
+    h2.seen.lock().unwrap().fates.insert("docker.io/library/db:3".to_owned(), Fate::NoImage);
+    assert_eq!(deploy(&api, adopt(&STACK.replace("db:1", "db:3"))).await.state, "rolled back");
+    until_async("the adoption to be forgotten", async || listed().await["adopted_as"].is_null()).await;
+    assert!(
+        h2.seen.lock().unwrap().states.iter().flat_map(|it| &it.takeovers).all(|it| !it.stop),
+        "a missing image stopped them"
+    );
     let failed = deploy(&api, adopt(&STACK.replace("db:1", "db:2"))).await;
     assert!(
-        failed.reason.as_ref().unwrap().ends_with("the Compose containers are running again"),
+        failed.reason.as_ref().unwrap().ends_with("the Compose containers are as they were before"),
         "{failed:?}"
     );
     until_async("the adoption to be forgotten", async || listed().await["adopted_as"].is_null()).await;
@@ -259,8 +291,13 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     update["uploads"] = json!({"./files": {"chunks": [], "files": 1, "size_bytes": 1}});
     assert_eq!(deploy(&api, update).await.state, "done");
     let states = h2.seen.lock().unwrap().states.clone();
-    let first = states.iter().find(|it| !it.takeovers.is_empty()).unwrap();
-    assert!(first.replicas.is_empty(), "a replica came before the containers had stopped");
+    let first = states.iter().find(|it| it.takeovers.iter().any(|it| it.stop)).unwrap();
+    let prepared: Vec<_> = first.replicas.iter().map(|it| it.desired).collect();
+    assert_eq!(
+        prepared,
+        [DesiredRun::Stopped; 2],
+        "the containers stop when the replicas are created and not started"
+    );
     let last = states.last().unwrap();
     let of = |service: &str| last.replicas.iter().find(|it| it.service == service).unwrap();
     assert_eq!(of("web").mounts[0].source, MountSource::HostPath { path: "/srv/shop/files".to_owned() });

@@ -87,6 +87,18 @@ pub(super) fn storage(mounts: &[MountPoint]) -> Vec<StorageMount> {
     mounts
 }
 
+/// Lists a volume that binds a host path a second time, as that path.
+pub(super) fn add_devices(mounts: &mut Vec<StorageMount>, devices: &BTreeMap<String, String>) {
+    let bound = mounts.iter().filter_map(|mount| {
+        Some(StorageMount {
+            storage: Storage::host_path(devices.get(mount.storage.volume.as_ref()?)?),
+            ..mount.clone()
+        })
+    });
+    let mut bound: Vec<StorageMount> = bound.collect();
+    mounts.append(&mut bound);
+}
+
 pub(super) fn state(said: Option<ContainerSummaryStateEnum>) -> ContainerState {
     match said {
         Some(ContainerSummaryStateEnum::CREATED) => ContainerState::Created,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bollard::query_parameters::{ListContainersOptions, ListNetworksOptions, ListVolumesOptions};
 use futures_util::StreamExt as _;
 use host_proto::DesiredState;
-use host_proto::desired::{DesiredRun, Image, ReplicaSpec};
+use host_proto::desired::{DesiredRun, Image, ReplicaSpec, VolumeKind, volume_kind};
 use host_proto::id::ReplicaId;
 use host_proto::inventory::ForeignContainer;
 use host_proto::message::TakenBlock;
@@ -43,7 +43,7 @@ pub struct Look {
 pub struct Observer {
     engine: Arc<Engine>,
     networks: Option<Networks>,
-    volumes: Option<Listed>,
+    volumes: Option<Volumes>,
     looks: HashMap<String, (Key, Details)>,
     /// The containers that the last look found.
     last: Option<Containers>,
@@ -53,6 +53,8 @@ pub struct Observer {
 type Containers = (Vec<Container>, Vec<ForeignContainer>);
 /// Networks, and the blocks of addresses that are in use beside ours.
 type Networks = (Listed, Vec<TakenBlock>);
+/// Volumes, and the host path of each that is a bind mount.
+type Volumes = (Listed, BTreeMap<String, String>);
 /// When this is as it was, a closer look shows nothing new.
 type Key = (ContainerState, HealthState);
 /// Of which replicas there are containers, by what they were made from.
@@ -105,6 +107,13 @@ impl Observer {
         );
         self.last = Some((containers.clone(), foreign.clone()));
         engine.mark_held(&mut containers);
+        if let Ok((_, devices)) = &volumes {
+            let mounts = containers
+                .iter_mut()
+                .map(|it| &mut it.mounts)
+                .chain(foreign.iter_mut().map(|it| &mut it.mounts));
+            mounts.for_each(|mounts| list::add_devices(mounts, devices));
+        }
         found.extend(rest);
         let images = found.keys().cloned().collect();
         self.engine.remember_images(found);
@@ -115,7 +124,7 @@ impl Observer {
         Actual {
             networks,
             taken,
-            volumes: seen(volumes),
+            volumes: seen(volumes.map(|(listed, _)| listed)),
             containers: Seen::Known(containers),
             foreign,
             resumed: engine.resumed().clone(),
@@ -217,14 +226,20 @@ async fn networks(engine: &Engine, known: Option<Networks>) -> Result<Networks, 
 }
 
 /// The volumes that are known, or a list of them.
-async fn volumes(engine: &Engine, known: Option<Listed>) -> Result<Listed, Trouble> {
+async fn volumes(engine: &Engine, known: Option<Volumes>) -> Result<Volumes, Trouble> {
     if let Some(known) = known {
         return Ok(known);
     }
     let call = engine.docker.list_volumes(None::<ListVolumesOptions>);
     let found = within(LIMIT, "list volumes", call).await?.volumes.unwrap_or_default();
+    let devices =
+        found.iter().filter_map(|one| match volume_kind(&one.options.clone().into_iter().collect()) {
+            VolumeKind::HostPath(path) => Some((one.name.clone(), path.to_owned())),
+            _ => None,
+        });
+    let devices = devices.collect();
     let named = found.into_iter().map(|one| (one.name, one.labels));
-    Ok(list::listed(engine.host(), labels::VOLUME, named))
+    Ok((list::listed(engine.host(), labels::VOLUME, named), devices))
 }
 
 fn made(containers: &[Container]) -> Made {

@@ -139,7 +139,7 @@ impl Session {
             net_selftest: None,
             blocks: None,
             left_volumes: None,
-inventory: None,
+            inventory: None,
             duration_ms: 0,
         };
         self.outbox.push(Frame::plain(ToServer::StateApplied(Box::new(answer))));

@@ -193,7 +193,7 @@ impl Host {
             net_selftest: None,
             blocks: None,
             left_volumes: None,
-inventory: None,
+            inventory: None,
             duration_ms: 1,
         };
         let frame = Frame::plain(ToServer::StateApplied(Box::new(done)));

@@ -98,7 +98,11 @@ impl Wish {
         let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
         binds::attach(&mut compose, &body.uploads)?;
         proxies::keep_upstream_addresses(&mut compose);
-        let refusal = host_access::grant(&mut compose, body.allow_host_access);
+        let command = body
+            .adopt
+            .as_ref()
+            .map_or_else(|| "deploy".to_owned(), |it| format!("adopt {} {}", it.host, it.project));
+        let refusal = host_access::grant(&mut compose, body.allow_host_access, &command);
         let mut contents = Vec::new();
         let mut stored = Vec::new();
         for secret in &compose.secrets {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::DesiredState;
-use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec};
+use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec, VolumeKind};
 use host_proto::id::ServiceId;
 use host_proto::inventory::{Storage, same_image};
 
@@ -21,19 +21,32 @@ struct Exclusive<'a> {
 }
 
 fn exclusive<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> impl Iterator<Item = Exclusive<'a>> {
-    spec.sole_writer.iter().filter_map(|(target, except)| {
-        let storage = match spec.mounts.iter().find(|it| it.target == *target) {
-            None => Storage::volume(spec.inherited_volumes.get(target)?, None),
-            Some(mount) => match &mount.source {
-                MountSource::Volume { volume_id } => {
-                    Storage::volume(&desired.volume(volume_id)?.name, mount.options.subpath.as_deref())
-                }
-                MountSource::HostPath { path } => Storage::host_path(path),
-                MountSource::File { .. } | MountSource::Tmpfs { .. } => return None,
-            },
-        };
-        Some(Exclusive { storage, target, except })
+    spec.sole_writer.iter().flat_map(|(target, except)| {
+        storage(desired, spec, target).into_iter().flatten().map(move |storage| Exclusive {
+            storage,
+            target,
+            except,
+        })
     })
+}
+
+/// What is at a mount point. A volume that binds a host path is that path too.
+fn storage(desired: &DesiredState, spec: &ReplicaSpec, target: &str) -> Option<Vec<Storage>> {
+    let Some(mount) = spec.mounts.iter().find(|it| it.target == target) else {
+        return Some(vec![Storage::volume(spec.inherited_volumes.get(target)?, None)]);
+    };
+    match &mount.source {
+        MountSource::Volume { volume_id } => {
+            let volume = desired.volume(volume_id)?;
+            let named = Storage::volume(&volume.name, mount.options.subpath.as_deref());
+            Some(match volume.kind() {
+                VolumeKind::HostPath(path) => vec![named, Storage::host_path(path)],
+                _ => vec![named],
+            })
+        }
+        MountSource::HostPath { path } => Some(vec![Storage::host_path(path)]),
+        MountSource::File { .. } | MountSource::Tmpfs { .. } => None,
+    }
 }
 
 /// The removals that must finish before a replica starts, or why it cannot start now.

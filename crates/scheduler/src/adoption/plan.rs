@@ -7,7 +7,7 @@ use std::path::Path;
 use host_proto::desired::{Original, Takeover, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use model::hosting::{Adoption, ProjectWorld};
-use model::service::{Mount, MountSource, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
+use model::service::{ImageRef, Mount, MountSource, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
 
 use crate::desired::engine_volume_name;
 use crate::world::HostView;
@@ -62,6 +62,7 @@ pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, Stri
     };
     for (container, compose) in &containers {
         let Some(spec) = request.services.get(compose.service.as_str()) else { continue };
+        adopted.destructive.extend(differences(spec, container, compose));
         for old in &container.mounts {
             adopted.take_mount(spec, (container, compose), old)?;
         }
@@ -87,7 +88,7 @@ fn inventory<'a>(world: &ProjectWorld, view: &'a HostView) -> Result<&'a Invento
     if let Some(why) = view.presence.blindness(host, view.engine_down) {
         return Err(why);
     }
-    if super::takeover(world).is_some() {
+    if super::pending(world).is_some() {
         return Err(format!(
             "an adoption of {project} is in progress; see muster deployments list --project {project}"
         ));
@@ -127,6 +128,20 @@ fn original(
             "container {name} runs the service {service}, which these files do not define; add its --file or --profile, or stop it"
         ));
     }
+    let others_run = request
+        .view
+        .inventory
+        .iter()
+        .flat_map(|it| it.of_project(&compose.project))
+        .any(|(it, _)| it.running);
+    let restarts =
+        request.services.get(service.as_str()).is_some_and(|it| !it.can_complete() && it.scale.count() > 0);
+    if others_run && !container.running && compose.restart == "no" && restarts {
+        return Err(format!(
+            "container {name} has exited, but Muster would keep restarting {service}; if it runs once, set restart: \"no\", \
+             otherwise start or remove the container"
+        ));
+    }
     if compose.restart.is_empty() {
         return Err(format!("the restart policy of container {name} is unknown; try again shortly"));
     }
@@ -137,6 +152,20 @@ fn original(
         restart: compose.restart.clone(),
         stage: stage(&request.services, service, &mut BTreeMap::new()),
     })
+}
+
+/// A container that the files do not replace, or replace with another image, hints at missing flags or variables.
+fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &ComposeService) -> Option<String> {
+    let (name, service, image) = (&container.name, &compose.service, &spec.container.image);
+    if compose.number > spec.scale.count() {
+        return container
+            .running
+            .then(|| format!("{name} is not replaced; set deploy.replicas of {service} to keep it"));
+    }
+    // The engine lists an image by its id once the tag has moved, and a built image gets a new name.
+    let old = container.image.parse::<ImageRef>().ok().filter(|_| !container.image.starts_with("sha256:"))?;
+    (old.repository() == image.repository() && old.short() != image.short())
+        .then(|| format!("{name} runs {}, but the files say {}", old.short(), image.short()))
 }
 
 /// The loader has refused dependency cycles.
@@ -164,6 +193,13 @@ impl Adopted {
     ) -> Result<(), String> {
         let new = spec.container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&old.target));
         let subpath = new.and_then(Mount::bind_subpath);
+        // Of the two entries of a volume that binds a host path, a relative bind takes the path and a volume the name.
+        let listed_twice = container.mounts.iter().filter(|it| it.target == old.target).count() > 1;
+        let wants_name =
+            subpath.is_none() && new.is_some_and(|it| matches!(it.source, MountSource::Volume { .. }));
+        if listed_twice && wants_name != old.storage.volume.is_some() {
+            return Ok(());
+        }
         let same = match (new.map(|it| &it.source), &old.storage.volume, subpath) {
             (_, None, Some(subpath)) => {
                 *self.adoption.paths.entry(subpath.to_owned()).or_insert_with(|| old.storage.path.clone())
@@ -188,8 +224,7 @@ impl Adopted {
             return Ok(());
         }
         let mounts = format!("{} mounts {} at {}", container.name, old.storage, old.target);
-        // A volume that binds a relative path is a bind mount here, and a volume to the engine.
-        if new.is_some() && (subpath.is_none() || old.storage.volume.is_none()) {
+        if new.is_some() {
             return Err(format!(
                 "{mounts}, but the files mount something else there; use the files and variables that it runs with"
             ));

@@ -37,20 +37,17 @@ pub(super) fn replica(
         .map(|it| wire::Attachment { network_id: it.network_id.clone(), ip: it.ip, aliases: Vec::new() })
         .collect();
     let mut files = Vec::new();
-    let mounts = container
-        .mounts
-        .iter()
-        .map(|mount| {
-            let source = source(project, release, &mount.source, host, &mut files);
-            let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
-            wire::Mount {
-                source,
-                target: mount.target.clone(),
-                read_only,
-                options: mount_options(container, mount),
-            }
-        })
-        .collect();
+    let mount = |mount: &model::service::Mount| {
+        let source = source(project, release, &mount.source, host, &mut files);
+        let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
+        wire::Mount {
+            source,
+            target: mount.target.clone(),
+            read_only,
+            options: mount_options(container, mount),
+        }
+    };
+    let mounts = container.mounts.iter().map(mount).collect();
     let mut spec = wire::ReplicaSpec {
         replica_id: replica.id.clone(),
         service_id: replica.service_id.clone(),
@@ -97,12 +94,9 @@ pub(super) fn replica(
         host_access: release.spec.host_access,
         joins: BTreeMap::new(),
         inherited_volumes: crate::anonymous::inherited(project, service, replica),
-        sole_writer: crate::storage::sole_writer(project, release),
+        sole_writer: crate::storage::sole_writer(project, service, release, replica),
         wait_for_server: container.wait_for_server,
     };
-    let unmounted =
-        spec.inherited_volumes.keys().filter(|it| container.mounts.iter().all(|mount| mount.target != **it));
-    spec.sole_writer.extend(unmounted.map(|it| (it.clone(), Default::default())));
     for name in container.engine.joined_services() {
         join(project, host, name, &mut spec);
     }

@@ -51,7 +51,9 @@ pub(super) fn add(project: &ProjectWorld, host: &Host, state: &mut DesiredState,
             .replicas_of(&service.id)
             .filter(|it| it.host_id == host.id && it.phase != Phase::Removing)
             .collect();
-        if here.is_empty() {
+        // Until an adopted replica starts, the original container has its ports.
+        let adopting = crate::adoption::pending(project).is_some();
+        if here.iter().all(|it| adopting && it.phase == Phase::Preparing) {
             continue;
         }
         let current = service.current.as_ref().and_then(|id| project.releases.get(id));

@@ -6,6 +6,7 @@ use model::service::{Condition, Order, Scale};
 
 use super::settle::opening;
 use super::{AWAITED, Change, DRAIN, DRAIN_PATIENCE, Failures, Look, Step};
+use crate::adoption::{self, Progress};
 use crate::judge::{Verdict, judge, judge_prepared};
 use crate::world::Presence;
 
@@ -147,6 +148,7 @@ impl Look<'_> {
             );
         }
         match judge_prepared(replica, release, self.now) {
+            Verdict::Ready if self.awaits_adoption(step, failed, release) => {}
             Verdict::Ready => {
                 let older = self.older(replica);
                 let serving: Vec<&Replica> =
@@ -180,6 +182,20 @@ impl Look<'_> {
                 failed.entry(self.service.id.clone()).or_insert(why);
             }
         }
+    }
+
+    /// In an adoption all replicas are prepared at once. Each starts after the original containers have stopped, and
+    /// after its dependencies.
+    fn awaits_adoption(&self, step: &mut Step, failed: &mut Failures, release: &Release) -> bool {
+        let awaited = match adoption::stopped(self.world, self.hosts, self.now) {
+            Progress::Done => adoption::pending(self.world).and_then(|_| self.waits_for(release)),
+            Progress::Waiting => Some("the Compose containers to stop".to_owned()),
+            Progress::Failed(why) => {
+                self.fail(step, failed, why);
+                return true;
+            }
+        };
+        awaited.map(|what| step.wait(self.service, what)).is_some()
     }
 
     /// Each number from 1 to the wanted count gets a replica of the wanted release.
@@ -217,7 +233,9 @@ impl Look<'_> {
                 let surplus = new.iter().filter(|it| it.id != replica.id);
                 staying.into_iter().chain(surplus.copied()).for_each(|it| self.dismiss(step, it));
             } else if new.is_empty() {
-                if let Some(first) = self.waits_for(release) {
+                if let Some(first) =
+                    self.waits_for(release).filter(|_| adoption::pending(self.world).is_none())
+                {
                     step.wait(self.service, first);
                 } else if staying.is_empty() {
                     let gone = old.is_empty() || self.order() == Order::StartFirst;

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use host_proto::inventory::{Storage, same_image};
-use model::hosting::{ProjectWorld, Release, Service, VolumePlace};
+use model::hosting::{Adoption, ProjectWorld, Release, Service, VolumePlace};
 use model::service::{Mount, MountSource, Scale, VolumeOrigin, bind};
 
-use super::{Written, existing, holders, writes, written};
+use super::{Written, existing, holders, writes, written, written_on};
+use crate::anonymous;
+use crate::desired::engine_volume_name;
 use crate::left::{self, Left};
 use crate::place::matches_placement;
 use crate::world::HostView;
@@ -52,6 +54,7 @@ pub fn review(
     let mut review = Review { world, proposed, hosts, neighbours, findings: Findings::default() };
     review.compose_projects();
     for one in proposed {
+        review.anonymous_volumes(one);
         let Some(release) = one.release else { continue };
         review.empty_volumes(one, release);
         for view in &one.hosts {
@@ -59,7 +62,6 @@ pub fn review(
             review.other_writers(one.service, release, view);
         }
     }
-    review.anonymous_volumes();
     review.findings.destructive.dedup();
     review.findings.warnings.dedup();
     review.findings
@@ -143,6 +145,9 @@ impl<'a> Review<'a> {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
         let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
         let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.doomed);
+        if places.clone().any(|it| self.is_deleted(it, view)) {
+            return Some(format!("; its volume no longer exists on {}", view.host.name));
+        }
         if release.spec.scale == Scale::Global && mount.bind_subpath().is_none() {
             let is_new = spec.engine_name.is_none() && places.all(|it| it.host_id != view.host.id);
             return is_new.then(|| "; each host of a global service has its own".to_owned());
@@ -198,6 +203,15 @@ impl<'a> Review<'a> {
         (*origin != VolumeOrigin::External).then_some(why)
     }
 
+    /// Whether somebody removed an unused volume from the host, as `docker volume prune` does.
+    fn is_deleted(&self, place: &VolumePlace, view: &HostView) -> bool {
+        let (world, name) = (self.world, engine_volume_name(self.world, place));
+        let mut releases = world.containers().filter_map(|it| world.release_of(it));
+        place.host_id == view.host.id
+            && !releases.any(|it| it.spec.volumes().contains(place.spec.name.as_str()))
+            && view.inventory.as_ref().is_some_and(|it| !it.truncated && !it.volumes.contains(&name))
+    }
+
     /// A host path does not follow its service to another host.
     fn moved_paths(&mut self, service: &Service, release: &Release, view: &HostView) {
         let world = self.world;
@@ -229,18 +243,32 @@ impl<'a> Review<'a> {
         !adopted && release.spec.scale != Scale::Global && others.any(|it| matches_placement(release, it))
     }
 
-    /// Anonymous volumes belong to a service name, so a renamed service does not get them.
-    fn anonymous_volumes(&mut self) {
-        let added = self.proposed.iter().filter(|it| it.release.is_some() && it.service.current.is_none());
-        let added: Vec<&str> = added.map(|it| it.service.name.as_str()).collect();
-        for removed in self.proposed.iter().filter(|it| it.release.is_none() && !added.is_empty()) {
-            let reports = self.world.replicas_of(&removed.service.id).flat_map(|it| &it.report);
-            let targets: BTreeSet<&String> = reports.flat_map(|it| it.anonymous_volumes.keys()).collect();
-            self.findings.destructive.extend(targets.into_iter().map(|target| {
-                let (name, added) = (&removed.service.name, added.join(", "));
-                format!("the anonymous volume of {name} at {target} is kept, but not passed on: {added} would start on a new, empty volume")
-            }));
-        }
+    /// Anonymous volumes belong to a service name and a mount point, so changing either leaves them behind.
+    fn anonymous_volumes(&mut self, one: &Proposed<'_>) {
+        let declared = |release: Option<&Release>| -> BTreeSet<String> {
+            let targets = release.and_then(|it| it.spec.container.engine.config.get("Volumes")?.as_object());
+            targets.into_iter().flat_map(|it| it.keys().cloned()).collect()
+        };
+        let (name, before, after) =
+            (&one.service.name, declared(self.current(one.service)), declared(one.release));
+        let recorded = anonymous::targets(self.world, one.service);
+        let renamed = self.proposed.iter().any(|it| it.release.is_some() && it.service.current.is_none());
+        let is_left = |target: &&&str| match one.release {
+            None => renamed,
+            Some(release) => {
+                let covered =
+                    |it: &Release| it.spec.container.mounts.iter().any(|mount| mount.target == **target);
+                let newly_covered = covered(release) && !self.current(one.service).is_some_and(covered);
+                newly_covered || (before.contains(**target) && !after.contains(**target))
+            }
+        };
+        let left = recorded.iter().filter(is_left);
+        let mut lines: Vec<String> = left
+            .map(|it| format!("the anonymous volume of {name} at {it} is kept, but no longer used"))
+            .collect();
+        let new = after.iter().filter(|it| !recorded.contains(it.as_str()) && !one.hosts.is_empty());
+        lines.extend(new.map(|it| format!("{name} (`{it}`) starts on a new, empty volume")));
+        self.findings.destructive.append(&mut lines);
     }
 
     /// A Compose project of the same name is probably the one that the user wants to move.
@@ -262,9 +290,15 @@ impl<'a> Review<'a> {
             if !data.is_empty() {
                 let (host, data) =
                     (&view.host.name, data.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+                let is_it = |it: &Adoption| it.host_id == view.host.id && it.compose_project == *project;
+                let fix = match self.neighbours.iter().find(|it| it.adoption.as_ref().is_some_and(is_it)) {
+                    Some(adopter) => {
+                        format!("it was adopted as {0}, so pass --project {0}", adopter.project.name)
+                    }
+                    None => format!("to take it over, run: muster adopt {host} {project}"),
+                };
                 self.findings.destructive.push(format!(
-                    "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); \
-                     to take it over, run: muster adopt {host} {project}"
+                    "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
                 ));
             }
         }
@@ -277,12 +311,13 @@ impl<'a> Review<'a> {
         let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
         let foreign = view.inventory.iter().flat_map(|it| &it.containers);
         let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
-        for Written { storage, open, .. } in written(world, release, Some(&host.id)) {
+        for Written { storage, open, .. } in written_on(world, release, &host.id) {
             let mut others = Vec::new();
             for other in foreign.clone().filter(|it| it.writes(&storage, &world.project.name, &image)) {
                 let adopt = other
                     .compose
                     .as_ref()
+                    .filter(|_| world.replicas.is_empty())
                     .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
                 others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
             }
@@ -297,7 +332,7 @@ impl<'a> Review<'a> {
                         continue;
                     };
                     let related = same_image(&image, &its.spec.container.image.to_string());
-                    let theirs = written(project, its, Some(&host.id))
+                    let theirs = written_on(project, its, &host.id)
                         .into_iter()
                         .find(|it| storage.conflicts(&it.storage, related));
                     let who = format!("service {}/{}", project.project.name, service.name);

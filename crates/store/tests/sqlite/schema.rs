@@ -21,6 +21,7 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (13, include_str!("../fixtures/schema-13.sql")),
     (18, include_str!("../fixtures/schema-18.sql")),
     (19, include_str!("../fixtures/schema-19.sql")),
+    (22, include_str!("../fixtures/schema-22.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
@@ -142,7 +143,7 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 19; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 22; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )

@@ -52,7 +52,7 @@ fn applied() -> StateApplied {
         net_selftest: None,
         blocks: None,
         left_volumes: None,
-inventory: None,
+        inventory: None,
         duration_ms: 1,
     }
 }

@@ -10,7 +10,7 @@ use store::AuditEntry;
 use super::{Change, Outline};
 
 /// Grants host access to the services that need it. If that is not `allowed`, returns one refusal that lists them all.
-pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
+pub(super) fn grant(project: &mut Project, allowed: bool, command: &str) -> Option<String> {
     let mut refused = Vec::new();
     for service in &mut project.services {
         let needs = service.spec.needed_host_access();
@@ -29,8 +29,10 @@ pub(super) fn grant(project: &mut Project, allowed: bool) -> Option<String> {
     while let Some(index) = project.services.iter().position(|it| inherits(project, &it.spec)) {
         project.services[index].spec.host_access = true;
     }
-    let fix = "To allow it, run once on each host:\n  sudo muster agent host-access allow\n\
-               Then deploy with:\n  muster deploy --allow-host-access";
+    let fix = format!(
+        "To allow it, run once on each host:\n  sudo muster agent host-access allow\n\
+         Then deploy with:\n  muster {command} --allow-host-access"
+    );
     (!refused.is_empty()).then(|| format!("these services need host access:\n{}\n{fix}", refused.join("\n")))
 }
 

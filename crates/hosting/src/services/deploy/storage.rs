@@ -66,9 +66,12 @@ impl Services {
         let stateful =
             proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.container.has_volume()));
         let mut neighbours = Vec::new();
-        for host in
-            stateful.flat_map(|it| &it.hosts).map(|view| view.host.id.clone()).collect::<BTreeSet<_>>()
-        {
+        let has_namesake = |view: &&HostView| {
+            view.inventory.iter().any(|it| it.of_project(&world.project.name).next().is_some())
+        };
+        let relevant =
+            stateful.flat_map(|it| it.hosts.iter().copied()).chain(hosts.iter().filter(has_namesake));
+        for host in relevant.map(|view| view.host.id.clone()).collect::<BTreeSet<_>>() {
             neighbours.extend(self.store.projects_on(host).await?);
         }
         let mut findings = review(world, &proposed, hosts, &neighbours);

@@ -62,6 +62,9 @@ async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -
     if deploy.build.is_some() && !is_unchanged {
         builds::build_images(&client, &project, &mut deploy).await?;
     }
+    if deploy.adopt.is_some() {
+        output::note(&format!("After the adoption, deploy with: muster deploy --project {}", safe(&project)));
+    }
     let begun = client.deploy_request(&project, &deploy).await.map_err(of_files)?;
     let nothing = format!("project/{} is up to date: nothing to do", safe(&project));
     deployments::finish(&client, format, begun, &nothing, limit).await
