@@ -60,7 +60,7 @@ def test_state_8_a_copy_that_somebody_made_of_a_container_of_ours_is_somebody_el
     poll = ground.poll(PAGE)
     ours = ground.starts("page")
     [id] = ours
-    ground.host.run("docker", "commit", id, "copy:1")
+    ground.host.run("docker", "commit", "--pause=false", id, "copy:1")
     ground.host.run("docker", "create", "--name", "made", "copy:1")
     ground.host.run("docker", "run", "-d", "--name", "theirs", "copy:1", "sleep", "100000")
     theirs = {name: ground.host.engine.inspect(name) for name in ("made", "theirs")}

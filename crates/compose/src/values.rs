@@ -22,42 +22,15 @@ pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
             Err(_) => Err(bad()),
         };
     }
-    let mut rest = trimmed;
-    let mut nanos: u128 = 0;
-    while !rest.is_empty() {
-        let (number, after) = decimal(rest).ok_or_else(bad)?;
-        let (unit, after) = duration_unit(after).ok_or_else(bad)?;
-        nanos += number.times(unit).ok_or_else(bad)?;
-        rest = after;
-    }
-    let longest_nanos = u128::from(MAX_DURATION_MS) * 1_000_000;
-    if trimmed.is_empty() {
-        Err(bad())
-    } else if nanos > longest_nanos {
-        Err(format!("{} is longer than a year", shown(text)))
-    } else {
-        u64::try_from(nanos.div_ceil(1_000_000)).map_err(|_| bad())
-    }
+    let millis = model::duration::parse(trimmed).ok_or_else(bad)?.as_nanos().div_ceil(1_000_000);
+    u64::try_from(millis)
+        .ok()
+        .filter(|it| *it <= MAX_DURATION_MS)
+        .ok_or_else(|| format!("{} is longer than a year", shown(text)))
 }
 
 /// A year.
 const MAX_DURATION_MS: u64 = 366 * 24 * 3600 * 1000;
-
-/// In nanoseconds. Longer names first, since `m` begins `ms`.
-fn duration_unit(text: &str) -> Option<(u128, &str)> {
-    const UNITS: [(&str, u128); 9] = [
-        ("ns", 1),
-        ("us", 1_000),
-        ("µs", 1_000),
-        ("ms", 1_000_000),
-        ("s", 1_000_000_000),
-        ("m", 60_000_000_000),
-        ("h", 3_600_000_000_000),
-        ("d", 86_400_000_000_000),
-        ("w", 604_800_000_000_000),
-    ];
-    UNITS.iter().find_map(|(name, unit)| text.strip_prefix(name).map(|rest| (*unit, rest)))
-}
 
 /// `512m`, `1.5gb`, `64KiB`: units are of 1024, as in engines; a number alone means bytes.
 pub fn bytes(text: &str) -> Result<u64, String> {

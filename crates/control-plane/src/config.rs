@@ -538,7 +538,8 @@ mod tests {
     fn durations_have_a_unit() {
         assert_eq!(parse_duration("90s"), Some(Duration::from_secs(90)));
         assert_eq!(parse_duration("30d"), Some(Duration::from_secs(2_592_000)));
-        for junk in ["", "s", "1", "1w", "-1d", "1.5h", "99999999999d", "é"] {
+        assert_eq!(parse_duration("1m30s"), Some(Duration::from_secs(90)));
+        for junk in ["", "s", "1", "500ms", "-1d", "1.5s", "99999999999d", "é"] {
             assert_eq!(parse_duration(junk), None, "{junk}");
         }
     }

@@ -12,6 +12,7 @@ pub mod assignment;
 pub mod attribute;
 pub mod credential;
 pub mod document;
+pub mod duration;
 pub mod epoch;
 pub mod health;
 pub mod hosting;

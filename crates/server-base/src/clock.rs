@@ -41,22 +41,10 @@ pub fn parse(text: &str) -> Option<UnixMillis> {
     OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok().map(millis)
 }
 
-/// Reads `90s`, `15m`, `12h` or `30d`; a bare number is 0 only.
+/// Reads a duration of whole seconds, such as `90s`, `1m30s` or `30d`; a bare number is 0 only.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let unit = text.chars().last()?;
-    let number: u64 = text[..text.len() - unit.len_utf8()].parse().ok()?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 86_400,
-        _ => return None,
-    };
     // A century is "for ever" by any other name, and keeps sums of moments in range.
-    number.checked_mul(seconds).filter(|seconds| *seconds <= 100 * 366 * 86_400).map(Duration::from_secs)
+    model::duration::parse(text).filter(|it| it.subsec_nanos() == 0 && it.as_secs() <= 100 * 366 * 86_400)
 }
 
 #[cfg(test)]

@@ -509,7 +509,7 @@ redact_message(&text);
 }
 
 #[test]
-fn s18_a_large_hostile_text_takes_linear_time() {
+fn s18_a_large_hostile_text_keeps_its_lines() {
     for unit in [
         "[",
         "{value:",
@@ -541,8 +541,7 @@ fn s18_a_large_hostile_text_takes_linear_time() {
         "headers:\n - a: b\n",
     ] {
         let text = unit.repeat(100_000 / unit.len());
-        // A reader that went back and forth would need minutes for this; no clock is needed to notice.
-        redact(&text);
+        assert_eq!(redact(&text).text.matches('\n').count(), text.matches('\n').count(), "{unit:?}");
         redact_message(&text);
     }
 }

@@ -33,7 +33,7 @@ async fn that_a_state_may_be_another_is_heard_however_much_else_a_connection_is_
     let tasks = live.begin(&id, start(1));
     while live.errand(&id, Errand::Replaced) {}
     live.state_changed(&id);
-    tasks.changed.notified().await;
+    assert!(futures_util::FutureExt::now_or_never(tasks.changed.notified()).is_some());
 }
 
 #[test]

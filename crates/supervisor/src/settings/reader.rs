@@ -174,24 +174,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// Parses Go's `time.Duration` syntax.
-fn duration(mut rest: &str) -> Option<Duration> {
-    let is_number = |c: char| c.is_ascii_digit() || c == '.';
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c| !is_number(c))?);
-        let (unit, after) = after.split_at(after.find(is_number).unwrap_or(after.len()));
-        let scale = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * scale;
-        rest = after;
-    }
-    (0.001..=86_400.0).contains(&seconds).then(|| Duration::from_secs_f64(seconds))
+fn duration(text: &str) -> Option<Duration> {
+    model::duration::parse(text)
+        .filter(|it| (Duration::from_millis(1)..=Duration::from_hours(24)).contains(it))
 }
