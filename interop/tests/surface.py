@@ -14,23 +14,29 @@ RELEASES = (FIXTURES / "releases").read_text().split()
 Json = dict[str, Any]
 
 
-def cli(*command: str) -> Iterator[str]:
-    """One line for each command, and for each flag's short form, variable and possible values."""
-    text = subprocess.run([binary(), *command, "-h"], env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
-    text = re.sub(r"\n {8,}", " ", text)
-    name = " ".join(("muster", *command))
-    yield name
-    for short, flag, value, description in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)( <)?(.*)", text, re.MULTILINE):
-        line = f"{name} {flag}{'=' if value else ''}"
-        yield line
-        details = [short] if short else []
-        details += [f"${variable}" for variable in re.findall(r"\[env: (\w+)", description)]
-        for choices in re.findall(r"\[possible values: ([^]]+)", description):
-            details += choices.split(", ")
-        yield from (f"{line} {detail}" for detail in details)
-    for subcommand in re.findall(r"^  ([a-z][a-z-]*)  ", text.partition("\nOptions:")[0], re.MULTILINE):
+def help_pages(flag: str, *command: str) -> Iterator[tuple[str, str]]:
+    """The name and help text of a command and of all its subcommands. `flag` is `-h` or `--help`."""
+    argv = ["muster", *command]
+    text = subprocess.run([*argv, flag], executable=binary(), env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
+    yield " ".join(argv), text
+    for subcommand in re.findall(r"^  ([a-z][a-z-]*) ", text.partition("\nOptions:")[0], re.MULTILINE):
         if subcommand != "help":
-            yield from cli(*command, subcommand)
+            yield from help_pages(flag, *command, subcommand)
+
+
+def cli() -> Iterator[str]:
+    """One line for each command, and for each flag's short form, variable and possible values."""
+    for name, text in help_pages("-h"):
+        yield name
+        unwrapped = re.sub(r"\n {8,}", " ", text)
+        for short, flag, value, description in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)( <)?(.*)", unwrapped, re.MULTILINE):
+            line = f"{name} {flag}{'=' if value else ''}"
+            yield line
+            details = [short] if short else []
+            details += [f"${variable}" for variable in re.findall(r"\[env: (\w+)", description)]
+            for choices in re.findall(r"\[possible values: ([^]]+)", description):
+                details += choices.split(", ")
+            yield from (f"{line} {detail}" for detail in details)
 
 
 def metrics(server: Muster) -> set[str]:
