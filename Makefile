@@ -39,13 +39,14 @@ test: ## Run everything that CI runs
 test-full: ## Run make test, plus Docker 28, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
 
-dist: ## Build the tarball, .deb, container image and checksums in target/dist (MUSTER_BIN packages an existing binary)
+dist: ## Build the packages, install.sh and checksums in target/dist (options: docs/guide/install.md)
+	@tools/bootstrap dist
 ifndef MUSTER_BIN
 	@tools/bootstrap run
 	@$(REFRESH_CONSOLE)
 	@cargo build --locked --release --package muster
 endif
-	@tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" "$(TARGET)/dist"
+	@tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" $(if $(MUSTER_CROSS_BIN),"$(MUSTER_CROSS_BIN)") "$(TARGET)/dist"
 
 lint: ## Run the format checks, linters, dependency licence and source checks, and cargo xtask tidy
 	@tools/bootstrap lint

@@ -1,0 +1,237 @@
+#!/bin/sh
+# Installs or upgrades Muster from a release, starts the server under systemd and prints the login.
+# It never changes an existing unit or setting, and never deletes data.
+set -eu
+
+# tools/dist fills these in.
+default_url=''
+default_key=''
+
+prefix=/usr/local
+program=$prefix/bin/muster
+unit=/etc/systemd/system/muster.service
+settings=/etc/default/muster
+
+usage() {
+  cat <<'END'
+Usage: sh install.sh [OPTIONS]
+
+Install or upgrade Muster in /usr/local, start the server and print the login.
+
+Options:
+  --release-url URL  Directory with the release's files (https, http or file) [env: MUSTER_RELEASE_URL]
+  --release-key KEY  Require a signature by this minisign public key [env: MUSTER_RELEASE_KEY]
+  --public-url URL   URL at which users, agents and hosts reach a new server [env: MUSTER_PUBLIC_URL]
+                     [default: https://ADDRESS:5050 with this machine's first IPv4 address]
+  --no-server        Install the files, but do not set up, start or restart a server
+  -h, --help         Print help
+END
+}
+
+say() { printf 'muster-install: %s\n' "$*"; }
+die() { say "$@" >&2; exit 1; }
+have() { command -v "$1" >/dev/null 2>&1; }
+
+parse_options() {
+  url=${MUSTER_RELEASE_URL:-$default_url} required_key=${MUSTER_RELEASE_KEY:-} public_url=${MUSTER_PUBLIC_URL:-} server=yes
+  while [ $# -gt 0 ]; do
+    case $1 in
+      -h | --help) usage; exit ;;
+      --no-server) server=''; shift; continue ;;
+      --*=*) option=${1%%=*} value=${1#*=} ;;
+      *) option=$1 value=${2:-}; [ $# -lt 2 ] || shift ;;
+    esac
+    shift
+    case $option in
+      --release-url) url=$value ;;
+      --release-key) required_key=$value ;;
+      --public-url) public_url=$value ;;
+      *) die "unknown option $option; see --help" ;;
+    esac
+    [ -n "$value" ] || die "$option needs a value"
+  done
+  url=${url%/}
+  case $url in
+    https://*) protocols='=https' ;;
+    http://*) protocols='=http,https' ;;
+    file://*) protocols='=file' ;;
+    '') die "this copy of the script has no release URL; pass --release-url or set MUSTER_RELEASE_URL" ;;
+    *) die "the release URL must start with https://, http:// or file://, but is $url" ;;
+  esac
+  [ -z "$public_url" ] || printf '%s\n' "$public_url" | grep -Eqx 'https://[][A-Za-z0-9.:-]+/?' ||
+    die "invalid public URL $public_url; expected one like https://muster.example.org:5050"
+}
+
+check_machine() {
+  [ "$(uname -s)" = Linux ] || die "releases are for Linux, but this is $(uname -s); build Muster with Cargo"
+  case $(uname -m) in
+    x86_64 | amd64) arch=amd64 ;;
+    aarch64 | arm64) arch=arm64 ;;
+    *) die "releases are for amd64 and arm64, but this is $(uname -m)" ;;
+  esac
+  [ "$(id -u)" = 0 ] || die "must be run as root; use sudo"
+  for tool in curl tar gzip sha256sum; do
+    have $tool || die "$tool not found; install it and run this script again"
+  done
+  [ -z "$required_key" ] || have minisign || die "minisign not found; install it to verify the release with your key"
+  [ ! -e /usr/bin/muster ] || die "/usr/bin/muster exists; upgrade it with the release's .deb or .rpm instead"
+  [ -n "$server" ] || return 0
+  [ -d /run/systemd/system ] || die "systemd is not running; pass --no-server, then run 'muster server' under your own supervisor"
+  case $(property LoadState):$(property ExecStart) in
+    not-found:*) new_unit=yes ;;
+    loaded:*"path=$program "*) new_unit='' ;;
+    *) die "muster.service exists, but is masked or does not run $program; pass --no-server to install only the files" ;;
+  esac
+}
+
+property() { systemctl show --property "$1" --value muster.service; }
+
+download() {
+  curl --fail --silent --show-error --location --proto "$protocols" --retry 3 --connect-timeout 20 --speed-limit 1000 --speed-time 60 \
+    --output "$work/$1" "$url/$1" || die "cannot download $url/$1; nothing was installed"
+}
+
+verify_signature() {
+  key=${required_key:-$default_key}
+  if [ -z "$key" ]; then
+    reason="this script has no release key"
+  elif ! have minisign; then
+    reason="minisign is not installed"
+  else
+    download SHA256SUMS.minisig
+    minisign -V -q -P "$key" -m "$work/SHA256SUMS" || die "SHA256SUMS is not signed by the key $key; nothing was installed"
+    say "verified the signature of SHA256SUMS with the key $key"
+    return
+  fi
+  say "warning: the signature is NOT verified, because $reason." >&2
+  say "warning: the checksum detects a damaged download, but not a release that was replaced at $url or in transit without HTTPS." >&2
+}
+
+fetch_release() {
+  download SHA256SUMS
+  verify_signature
+  line=$(grep -E -m 1 "^[0-9a-f]{64}  muster-[0-9][0-9A-Za-z.+-]*-linux-$arch\\.tar\\.gz\$" "$work/SHA256SUMS") ||
+    die "$url/SHA256SUMS lists no tarball for $arch"
+  tarball=${line##* }
+  version=${tarball#muster-}
+  version=${version%-linux-*}
+  refuse_downgrade
+  say "downloading $tarball"
+  download "$tarball"
+  (cd "$work" && echo "$line" | sha256sum -c >/dev/null 2>&1) || die "checksum mismatch in $tarball; nothing was installed"
+  say "verified the checksum of $tarball"
+  tar -xzof "$work/$tarball" -C "$work" || die "cannot unpack $tarball in $work; set TMPDIR to a directory with more space"
+  files=$work/${tarball%.tar.gz}
+  [ -f "$files/share/muster/muster.service" ] || die "$tarball predates this script; install it by hand"
+}
+
+refuse_downgrade() {
+  installed=$("$program" --version 2>/dev/null </dev/null | sed -n 's/^muster \([^ ]*\).*/\1/p')
+  # With a tilde, a pre-release sorts before its release.
+  newest=$(printf '%s\n' "$installed" "$version" | tr - '~' | sort -V | tail -n 1 | tr '~' -)
+  [ "$newest" = "$version" ] || die "Muster $installed is installed, and $version may not be able to read its database; nothing was installed"
+}
+
+same_content() { [ -f "$2" ] && [ "$(sha256sum <"$1")" = "$(sha256sum <"$2")" ]; }
+
+install_files() {
+  # The binary is tried at its destination, because the temporary directory may be mounted noexec.
+  install -D "$files/muster" "$staged"
+  "$staged" --version >/dev/null </dev/null || die "the binary in $tarball does not run on this machine; nothing was installed"
+  changed=''
+  if ! same_content "$staged" "$program"; then
+    mv -f "$staged" "$program"
+    changed=yes
+  fi
+  # A previous release's binary for another architecture must not outlive that release.
+  for file in "$prefix"/lib/muster/muster-*; do
+    [ ! -e "$file" ] || [ -e "$files/lib/muster/${file##*/}" ] || { rm "$file"; changed=yes; }
+  done
+  for file in "$files"/lib/muster/*; do
+    same_content "$file" "$prefix/lib/muster/${file##*/}" || { install -D "$file" "$prefix/lib/muster/${file##*/}"; changed=yes; }
+  done
+  (cd "$files" && find share -type f) | while read -r file; do install -D -m 644 "$files/$file" "$prefix/$file"; done
+  say "installed Muster $version as $program"
+}
+
+own_address() {
+  address=$(ip -o -4 address show scope global 2>/dev/null | sed -n '1s/.* inet \([0-9.]*\).*/\1/p')
+  echo "${address:-$(uname -n)}"
+}
+
+configure_server() {
+  if [ -n "$new_unit" ]; then
+    getent passwd muster >/dev/null || useradd --system --user-group --home-dir /var/lib/muster --shell /usr/sbin/nologin muster
+    [ -e $settings ] || install -D -m 600 "$files/share/muster/default" $settings
+  fi
+  if [ -n "$new_unit" ] && ! grep -q '^ *MUSTER_PUBLIC_URL=' $settings; then
+    printf '\nMUSTER_PUBLIC_URL=%s\n' "${public_url:-https://$(own_address):5050}" >>$settings
+  elif [ -n "$public_url" ] && ! grep -qsxF "MUSTER_PUBLIC_URL=$public_url" $settings; then
+    say "warning: $public_url is ignored, because the server is already configured; see $settings and 'systemctl cat muster'" >&2
+  fi
+  if [ -n "$new_unit" ]; then
+    install -m 644 "$files/share/muster/muster.service" $unit
+  elif ! property ExecStartPre | grep -q link-agents; then
+    mkdir -p $unit.d
+    printf '[Service]\nExecStartPre=-%s\n' "$prefix/lib/muster/link-agents" >$unit.d/link-agents.conf
+    changed=yes
+  fi
+  systemctl daemon-reload
+  [ -z "$new_unit" ] || systemctl enable --quiet muster.service
+}
+
+# Whether the server runs the installed binary. An interrupted run or --no-server can leave it running the previous one.
+server_is_current() {
+  [ -z "$changed" ] || return 1
+  [ "$(readlink "/proc/$(property MainPID)/exe")" = "$(readlink -f $program)" ] || return 1
+  # A server in a restart loop has a process at times, too.
+  invocation=$(property InvocationID)
+  [ "$(property NRestarts)" = 0 ] || server_is_listening
+}
+
+server_log() { journalctl --quiet --no-pager --output cat "_SYSTEMD_INVOCATION_ID=$invocation"; }
+server_is_listening() { server_log | grep -q '^console  '; }
+
+start_server() {
+  if server_is_current; then
+    say "the server is already running this version; its address and first login are in 'journalctl -u muster'"
+    return
+  fi
+  say "starting the server"
+  systemctl reset-failed muster.service 2>/dev/null || true
+  systemctl restart muster.service || die "the server did not start; see 'journalctl -u muster'"
+  invocation=$(property InvocationID)
+  waited=0
+  until server_is_listening; do
+    if [ "$(property SubState)" != running ] || [ "$(property InvocationID)" != "$invocation" ]; then
+      journalctl --sync || true
+      server_log | tail -n 20 >&2
+      die "the server exited; correct the cause (settings are in $settings), then run this script again"
+    fi
+    [ $((waited += 1)) -le 300 ] || die "the server has not reported its address after 5 minutes; see 'journalctl -u muster'"
+    sleep 1
+  done
+  journalctl --sync || true
+  echo
+  server_log | sed '/^To connect an agent/,$d'
+  say "settings are in 'systemctl cat muster' and $settings; the log is in 'journalctl -u muster'"
+}
+
+main() {
+  umask 022
+  PATH=$PATH:/usr/sbin:/sbin
+  parse_options "$@"
+  check_machine
+  work=$(mktemp -d)
+  staged=$prefix/bin/.muster.$$
+  trap 'rm -rf "$work" "$staged"' EXIT
+  trap 'exit 1' HUP INT TERM
+  fetch_release
+  install_files
+  [ -n "$server" ] || return 0
+  configure_server
+  start_server
+}
+
+# Nothing runs before this line, so a truncated download does nothing.
+main "$@"
