@@ -41,7 +41,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The exit code. The table is in docs/guide/access.md too.
+    /// The exit code. The table is in docs/reference/exit-codes.md too.
     pub(crate) const fn code(self) -> u8 {
         match self {
             Self::Failed | Self::Content | Self::Conflict | Self::Declined => 1,
