@@ -75,7 +75,8 @@ fn collect_statements(path: &Path, statements: &mut Vec<String>) {
     if path.is_dir() {
         path.read_dir().unwrap().for_each(|entry| collect_statements(&entry.unwrap().path(), statements));
     } else if !SQLITE_ONLY.iter().any(|name| path.ends_with(name)) {
-        let source = std::fs::read_to_string(path).unwrap();
+        // An escaped quote does not end a literal.
+        let source = std::fs::read_to_string(path).unwrap().replace("\\\"", "\0");
         let pieces = source.split("#[cfg(test)]").next().unwrap().split('"');
         let is_whole = |text: &&str| match text.split(' ').next() {
             Some("SELECT") => text.contains("FROM"),
@@ -89,7 +90,9 @@ fn collect_statements(path: &Path, statements: &mut Vec<String>) {
         statements.extend(constant.map(|text| {
             hints
                 .iter()
-                .fold(text.replace('?', "$").replace("\\\\", "\\"), |text, hint| text.replace(hint, ""))
+                .fold(text.replace('?', "$").replace("\\\\", "\\").replace('\0', "\""), |text, hint| {
+                    text.replace(hint, "")
+                })
         }));
     }
 }
