@@ -1,7 +1,7 @@
 //! Users, their sessions, sealed secrets and settings.
 
 use model::{Role, TokenHash, UnixMillis, User, UserId};
-use store::{Expected, NewSession, NewUser, SealedSecret, Store, StoreError, UserChange};
+use store::{AuditEntry, Expected, NewSession, NewUser, SealedSecret, Store, StoreError, UserChange};
 
 use super::world::{NOW, entry, open};
 
@@ -141,4 +141,25 @@ async fn secrets_and_settings_are_replaced_by_name() {
     store.put_setting("url", "a").await.unwrap();
     store.put_setting("url", "b").await.unwrap();
     assert_eq!(store.setting("url").await.unwrap().as_deref(), Some("b"));
+}
+
+#[tokio::test]
+async fn a_user_is_listed_under_whoever_set_the_password_last() {
+    let world = open().await;
+    let store = &world.store;
+    let by = |actor: &str, action: &'static str| {
+        let mut entry = AuditEntry { action, object: "user/ci".into(), ..entry() };
+        entry.actor.name = actor.into();
+        entry
+    };
+    user(store, "ci", Role::Admin).await;
+    store.record_action(by("first", "user.create")).await.unwrap();
+    let listed = [("user/ci".to_owned(), "admin".to_owned())];
+    assert_eq!(store.access_created_by("first".into()).await.unwrap(), listed);
+
+    let reset =
+        AuditEntry { after: Some(serde_json::json!({"password": true})), ..by("second", "user.change") };
+    store.record_action(reset).await.unwrap();
+    assert!(store.access_created_by("first".into()).await.unwrap().is_empty());
+    assert_eq!(store.access_created_by("second".into()).await.unwrap(), listed);
 }
