@@ -1,5 +1,6 @@
 """Images of real applications, made from Debian's packages: nginx, PostgreSQL, and a CGI app that queries it."""
 
+import fcntl
 import functools
 import io
 import pathlib
@@ -35,9 +36,15 @@ psql -Atc "SELECT string_agg(body, ',' ORDER BY body) FROM notes"
 
 def unpack_postgresql() -> None:
     """Unpacks the server without installing it, which would create a cluster on this machine."""
-    if PACKAGES.exists():
-        return
     PACKAGES.parent.mkdir(parents=True, exist_ok=True)
+    # Tests that run at the same time share the result.
+    with PACKAGES.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not PACKAGES.exists():
+            _download()
+
+
+def _download() -> None:
     with tempfile.TemporaryDirectory(dir=PACKAGES.parent) as folder:
         names = ["postgresql-15", "postgresql-client-15", "libpq5", "libxml2", "libicu72", "tzdata"]
         download = ["apt-get", "-qq", "-o", "APT::Sandbox::User=root", "download", *names]
