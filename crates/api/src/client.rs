@@ -369,8 +369,7 @@ impl Client {
         let response = self.answer(path, request).await?;
         let status = response.status().as_u16();
         let tag = response.headers().get("etag").and_then(|tag| tag.to_str().ok()).map(str::to_owned);
-        let body = response.bytes().await.map_err(|e| unreachable(&self.base, &e))?;
-        self.tell(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
+        let body = self.body(response).await?;
         let text: &[u8] = if body.is_empty() { b"null" } else { &body };
         let value = serde_json::from_slice(text).map_err(|e| self.unexpected(path, e.to_string()))?;
         Ok(Answer { status, tag, value })
@@ -382,10 +381,14 @@ impl Client {
     }
 
     async fn read<T: DeserializeOwned>(&self, path: &str, request: RequestBuilder) -> Result<T, ClientError> {
-        let response = self.answer(path, request).await?;
+        let body = self.body(self.answer(path, request).await?).await?;
+        serde_json::from_slice(&body).map_err(|e| self.unexpected(path, e.to_string()))
+    }
+
+    async fn body(&self, response: reqwest::Response) -> Result<Vec<u8>, ClientError> {
         let body = response.bytes().await.map_err(|e| unreachable(&self.base, &e))?;
         self.tell(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
-        serde_json::from_slice(&body).map_err(|e| self.unexpected(path, e.to_string()))
+        Ok(body.into())
     }
 
     async fn answer(&self, path: &str, request: RequestBuilder) -> Result<reqwest::Response, ClientError> {
@@ -395,8 +398,7 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        let body = response.bytes().await.map_err(|e| unreachable(&self.base, &e))?;
-        self.tell(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
+        let body = self.body(response).await?;
         match (serde_json::from_slice::<Problem>(&body), &self.credential) {
             (Ok(_), Some(Credential { name, advice })) if status.as_u16() == 401 => {
                 let (name, advice) = (name.clone(), advice.clone());

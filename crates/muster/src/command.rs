@@ -38,8 +38,6 @@ mod users;
 mod views;
 mod webhooks;
 
-use tokio::runtime::Runtime;
-
 use crate::cli::CompletionArgs;
 use crate::failure::Failure;
 use crate::output;
@@ -68,8 +66,18 @@ pub(crate) use views::views;
 pub(crate) use webhooks::webhooks;
 
 /// A runtime for one command.
+struct Runtime(tokio::runtime::Runtime);
+
+impl Runtime {
+    /// Erases the future's type, so that the scheduler is not compiled again for each command.
+    fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.0.block_on(std::pin::pin!(future) as std::pin::Pin<&mut dyn Future<Output = T>>)
+    }
+}
+
 fn runtime() -> Result<Runtime, Failure> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| Failure::of(&error))
+    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    built.map(Runtime).map_err(|error| Failure::of(&error))
 }
 
 /// `muster agent`, on a platform without the host agent.

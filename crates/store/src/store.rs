@@ -19,7 +19,7 @@ use crate::postgres::{self, Role, Session, Target};
 use crate::queue::Queue;
 use crate::reader::{self, ReadQueue, Reader};
 use crate::sql::Connection;
-use crate::writer::{self, Call, Db, Durability, Kind, WriteQueue};
+use crate::writer::{self, Body, Db, Durability, Job, Kind, Outcome, WriteQueue};
 
 /// The database. Cloning gives another handle on the same one; when the last is dropped, or on
 /// [`Store::close`], what is queued is still written and the threads end.
@@ -157,13 +157,13 @@ impl Store {
         &self,
         durability: Durability,
         weight: usize,
-        body: F,
+        mut body: F,
     ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
-        self.call(durability, weight, Kind::Other, body).await
+        typed(self.call(durability, weight, Kind::Other, Box::new(move |db| erased(body(db)))).await)
     }
 
     /// The same, durably, for enrolments. `applicant` names the agent of a call that admits one.
@@ -171,29 +171,20 @@ impl Store {
         &self,
         weight: usize,
         applicant: Option<InstanceUid>,
-        body: F,
+        mut body: F,
     ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
-        self.call(Durability::Durable, weight, Kind::Enrolment(applicant), body).await
+        let body: Body = Box::new(move |db| erased(body(db)));
+        typed(self.call(Durability::Durable, weight, Kind::Enrolment(applicant), body).await)
     }
 
-    async fn call<T, F>(
-        &self,
-        durability: Durability,
-        weight: usize,
-        kind: Kind,
-        body: F,
-    ) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
-    {
+    async fn call(&self, durability: Durability, weight: usize, kind: Kind, body: Body) -> Outcome {
         let (reply, answer) = oneshot::channel();
-        self.inner.writes.push(Box::new(Call { durability, weight, kind, body, value: None, reply }));
-        answer.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.of(self.path()))
+        self.inner.writes.push(Job { durability, weight, kind, body, value: None, reply });
+        self.outcome(answer).await
     }
 
     /// Runs a body on one of the readers, which sees what is committed, and every agent in the index.
@@ -202,6 +193,10 @@ impl Store {
         T: Send + 'static,
         F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
     {
+        typed(self.read_indexed(Box::new(move |reader| erased(body(reader)))).await)
+    }
+
+    async fn read_indexed(&self, body: ReadBody) -> Outcome {
         if self.inner.behind.load(Ordering::Acquire) {
             // Any write brings the index up to date. If it fails, what is there can be read all the same.
             let _ = self.write(Durability::Behind, 1, |_| Ok(())).await;
@@ -215,19 +210,19 @@ impl Store {
         T: Send + 'static,
         F: FnOnce(&Connection) -> Result<T, StoreError> + Send + 'static,
     {
-        self.run_on(&self.inner.urgent, move |reader| body(&reader.conn)).await
+        typed(self.run_on(&self.inner.urgent, Box::new(move |reader| erased(body(&reader.conn)))).await)
     }
 
-    async fn run_on<T, F>(&self, queue: &ReadQueue, body: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
-    {
+    async fn run_on(&self, queue: &ReadQueue, body: ReadBody) -> Outcome {
         let (reply, answer) = oneshot::channel();
         queue.push(Box::new(move |reader: &Reader| {
             // Who asked may have gone.
             let _ = reply.send(body(reader));
         }));
+        self.outcome(answer).await
+    }
+
+    async fn outcome(&self, answer: oneshot::Receiver<Outcome>) -> Outcome {
         answer.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.of(self.path()))
     }
 
@@ -254,6 +249,20 @@ impl Store {
 
     pub(crate) fn notifications(&self) -> &Notify {
         &self.inner.notifications
+    }
+}
+
+type ReadBody = Box<dyn FnOnce(&Reader) -> Outcome + Send>;
+
+fn erased<T: Send + 'static>(result: Result<T, StoreError>) -> Outcome {
+    Ok(Box::new(result?))
+}
+
+/// The inverse of [`erased`].
+fn typed<T: 'static>(outcome: Outcome) -> Result<T, StoreError> {
+    match outcome?.downcast() {
+        Ok(value) => Ok(*value),
+        Err(_) => unreachable!("a call is answered with the result of its own body"),
     }
 }
 

@@ -2,6 +2,7 @@
 //! that is committed: with an fsync when any of the calls asked to be durable (group commit), else without.
 //! On PostgreSQL every commit is durable, since a server outlives a database crash and would not repeat lost writes.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -55,49 +56,30 @@ impl Kind {
     }
 }
 
-/// A call that waits for the writer.
-pub(crate) trait Job: Send {
-    fn durability(&self) -> Durability;
-    /// About how many rows it writes.
-    fn weight(&self) -> usize;
-    fn kind(&self) -> Kind;
-    /// May run again when another call of its group failed.
-    fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError>;
-    fn answer(self: Box<Self>, failure: Option<StoreError>);
-}
+/// A call's result. Its type is erased, so that queues and channels are compiled once instead of for each call.
+pub(crate) type Outcome = Result<Box<dyn Any + Send>, StoreError>;
 
-pub(crate) struct Call<F, T> {
+/// May run again when another call of its group failed.
+pub(crate) type Body = Box<dyn FnMut(&mut Db<'_>) -> Outcome + Send>;
+
+/// A call that waits for the writer.
+pub(crate) struct Job {
     pub(crate) durability: Durability,
+    /// About how many rows it writes.
     pub(crate) weight: usize,
     pub(crate) kind: Kind,
-    pub(crate) body: F,
-    pub(crate) value: Option<T>,
-    pub(crate) reply: oneshot::Sender<Result<T, StoreError>>,
+    pub(crate) body: Body,
+    pub(crate) value: Option<Box<dyn Any + Send>>,
+    pub(crate) reply: oneshot::Sender<Outcome>,
 }
 
-impl<F, T> Job for Call<F, T>
-where
-    F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send,
-    T: Send,
-{
-    fn durability(&self) -> Durability {
-        self.durability
-    }
-
-    fn weight(&self) -> usize {
-        self.weight
-    }
-
-    fn kind(&self) -> Kind {
-        self.kind
-    }
-
+impl Job {
     fn run(&mut self, db: &mut Db<'_>) -> Result<(), StoreError> {
         self.value = Some((self.body)(db)?);
         Ok(())
     }
 
-    fn answer(self: Box<Self>, failure: Option<StoreError>) {
+    fn answer(self, failure: Option<StoreError>) {
         let outcome = match (failure, self.value) {
             (Some(error), _) => Err(error),
             (None, Some(value)) => Ok(value),
@@ -119,7 +101,7 @@ const LARGE_GROUP: usize = 100;
 /// How long the writer idles before it brings the index up to date.
 const IDLE: Duration = Duration::from_millis(200);
 
-pub(crate) type WriteQueue = Arc<Queue<Box<dyn Job>>>;
+pub(crate) type WriteQueue = Arc<Queue<Job>>;
 
 /// Runs until the queue is closed and empty. `behind` is true while the index does not know every agent yet; `None`
 /// for who works beside a server, which alone knows that.
@@ -137,11 +119,11 @@ pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Opt
         };
         match first {
             Next::Item(first) => {
-                if delays && first.kind().applicant().is_some() {
+                if delays && first.kind.applicant().is_some() {
                     std::thread::sleep(COMMIT_DELAY);
                 }
                 let group = gather(first, queue);
-                let admissions = group.iter().filter(|job| job.kind().applicant().is_some()).count();
+                let admissions = group.iter().filter(|job| job.kind.applicant().is_some()).count();
                 delays = (2..LARGE_GROUP).contains(&admissions);
                 writer.commit_group(group);
             }
@@ -157,13 +139,13 @@ pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Opt
 }
 
 /// What waits, up to the bound.
-fn gather(first: Box<dyn Job>, queue: &WriteQueue) -> Vec<Box<dyn Job>> {
-    let mut weight = first.weight();
+fn gather(first: Job, queue: &WriteQueue) -> Vec<Job> {
+    let mut weight = first.weight;
     let mut group = vec![first];
     while weight < MAX_GROUP
         && let Some(next) = queue.try_pop()
     {
-        weight += next.weight();
+        weight += next.weight;
         group.push(next);
     }
     group
@@ -178,7 +160,7 @@ struct Writer<'c> {
 impl Writer<'_> {
     /// Runs all calls in one transaction. When one fails, each gets a transaction of its own, so that only
     /// the guilty one fails.
-    fn commit_group(&mut self, mut group: Vec<Box<dyn Job>>) {
+    fn commit_group(&mut self, mut group: Vec<Job>) {
         match self.transaction(&mut group) {
             Ok(()) => {
                 // Whoever reads after the answer must find out that the index is behind.
@@ -201,14 +183,13 @@ impl Writer<'_> {
         }
     }
 
-    fn transaction(&mut self, group: &mut [Box<dyn Job>]) -> Result<(), StoreError> {
-        let durability = group.iter().map(|job| job.durability()).max().unwrap_or(Durability::Behind);
+    fn transaction(&mut self, group: &mut [Job]) -> Result<(), StoreError> {
+        let durability = group.iter().map(|job| job.durability).max().unwrap_or(Durability::Behind);
         self.set_synchronous(durability)?;
         // Other servers could not bring this one's deferred index up to date.
         let is_shared = self.db.conn.is_postgres();
-        self.db.index_later = !is_shared
-            && !group.is_empty()
-            && group.iter().all(|job| matches!(job.kind(), Kind::Enrolment(_)));
+        self.db.index_later =
+            !is_shared && !group.is_empty() && group.iter().all(|job| matches!(job.kind, Kind::Enrolment(_)));
         self.db.pending.credential_changed();
         self.db.caches.begin();
         self.db.conn.begin_write()?;
@@ -235,12 +216,12 @@ impl Writer<'_> {
     }
 
     /// Consecutive admissions share their lookups.
-    fn run_jobs(&mut self, group: &mut [Box<dyn Job>]) -> Result<(), StoreError> {
-        for jobs in group
-            .chunk_by_mut(|one, next| one.kind().applicant().is_some() && next.kind().applicant().is_some())
+    fn run_jobs(&mut self, group: &mut [Job]) -> Result<(), StoreError> {
+        for jobs in
+            group.chunk_by_mut(|one, next| one.kind.applicant().is_some() && next.kind.applicant().is_some())
         {
             if jobs.len() > 1 && self.db.conn.is_postgres() {
-                let uids: Vec<_> = jobs.iter().filter_map(|job| job.kind().applicant()).collect();
+                let uids: Vec<_> = jobs.iter().filter_map(|job| job.kind.applicant()).collect();
                 crate::trust::prefetch(self.db.conn, &uids)?;
                 crate::agents::prefetch::bindings(&mut self.db, uids.into_iter())?;
             }
