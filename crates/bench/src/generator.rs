@@ -20,8 +20,7 @@ use super::process::{held, reserve_descriptors};
 use super::target::Target;
 
 const HEARTBEAT: Duration = Duration::from_secs(30);
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(16);
+const BACKOFF: backoff::Exponential = backoff::Exponential::seconds(1, 16);
 /// How long a server that refused a connection is skipped.
 const SKIP: Duration = Duration::from_millis(500);
 
@@ -129,7 +128,7 @@ pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
 
 impl Fleet {
     async fn live(self: Arc<Self>, mut random: fastrand::Rng) {
-        let (mut voice, mut backoff) = (Voice::new(&mut random), FIRST_BACKOFF);
+        let (mut voice, mut retry) = (Voice::new(&mut random), 0);
         let mut first = self.joining.acquire().await.ok();
         loop {
             if let Some(upstream) = self.least_connected() {
@@ -137,7 +136,7 @@ impl Fleet {
                 let error = match patient(Agent::reconnect(&upstream.target, &mut voice)).await {
                     Ok(mut agent) => {
                         drop(first.take());
-                        backoff = FIRST_BACKOFF;
+                        retry = 0;
                         self.sessions.fetch_add(1, Relaxed);
                         self.connected.fetch_add(1, Relaxed);
                         let Err(error) =
@@ -158,8 +157,8 @@ impl Fleet {
                     continue;
                 }
             }
-            sleep(backoff.mul_f64(0.5 + random.f64())).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            sleep(BACKOFF.delay(retry).mul_f64(0.5 + random.f64())).await;
+            retry += 1;
         }
     }
 

@@ -134,8 +134,7 @@ impl Memory {
 
 /// The pause after so many failures, without jitter.
 fn pause(failures: u32) -> Duration {
-    let doubled = FIRST_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(6));
-    doubled.min(LONGEST_PAUSE)
+    backoff::Exponential::new(FIRST_PAUSE, LONGEST_PAUSE).delay(failures.saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ pub fn failed(
 ) -> Order {
     let mut order = Order { attempt: None, error: Some(error.to_owned()), ..order.clone() };
     if matches!(code, CertFailure::DnsMismatch | CertFailure::Unreachable) {
-        order.due_at = now.after(Duration::from_secs(15 << order.check_failures.min(5)));
+        order.due_at = now.after(backoff::Exponential::seconds(15, 480).delay(order.check_failures));
         order.check_failures = order.check_failures.saturating_add(1);
         return order;
     }

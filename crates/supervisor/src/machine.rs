@@ -14,8 +14,7 @@ use std::time::Duration;
 
 use opamp_proto::Moment;
 
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: backoff::Exponential = backoff::Exponential::seconds(1, 30);
 /// A run this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// Time between health checks while the agent is starting.
@@ -125,7 +124,8 @@ pub(crate) struct Machine {
     trial: Option<(Transition, Stage)>,
     /// The current plan has nothing to run.
     idle: bool,
-    backoff: Duration,
+    /// Restarts since the last stable run.
+    restarts: u32,
     shutting_down: bool,
     actions: VecDeque<Action>,
 }
@@ -133,8 +133,9 @@ pub(crate) struct Machine {
 impl Machine {
     /// Starts the current plan.
     pub(crate) fn new(now: Moment, timing: Timing, idle: bool) -> Self {
-        let (process, backoff, actions) = (Process::Down, FIRST_BACKOFF, VecDeque::new());
-        let mut machine = Self { timing, process, trial: None, idle, backoff, shutting_down: false, actions };
+        let (process, actions) = (Process::Down, VecDeque::new());
+        let mut machine =
+            Self { timing, process, trial: None, idle, restarts: 0, shutting_down: false, actions };
         machine.launch(now);
         machine
     }
@@ -271,7 +272,7 @@ impl Machine {
         self.trial = None;
         self.actions.push_back(Action::Accept);
         if transition != Transition::None {
-            (self.idle, self.backoff) = (transition == Transition::Stop, FIRST_BACKOFF);
+            (self.idle, self.restarts) = (transition == Transition::Stop, 0);
         }
         if self.idle {
             self.actions.push_back(Action::ReportIdle);
@@ -343,13 +344,13 @@ impl Machine {
 
     fn note_uptime(&mut self, now: Moment) {
         if matches!(&self.process, Process::Up(run) if now - run.started >= STABLE_AFTER) {
-            self.backoff = FIRST_BACKOFF;
+            self.restarts = 0;
         }
     }
 
     fn back_off(&mut self, now: Moment) {
-        self.process = Process::Backoff(now + self.backoff);
-        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+        self.process = Process::Backoff(now + BACKOFF.delay(self.restarts));
+        self.restarts = self.restarts.saturating_add(1);
     }
 
     fn timer(&mut self, now: Moment) {

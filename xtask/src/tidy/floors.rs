@@ -7,7 +7,7 @@ use super::metadata::{Graph, Need};
 /// Where a crate stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Floor {
-    /// 1 is the ground.
+    /// 0 is the lowest.
     Level(u8),
     /// Used by tests of every floor, never by a product.
     TestsOnly,
@@ -17,6 +17,7 @@ pub(crate) enum Floor {
 
 /// Every crate, from the ground up.
 pub(crate) const FLOORS: &[(&str, Floor)] = &[
+    ("backoff", Floor::Level(0)),
     ("opamp-proto", Floor::Level(1)),
     ("host-proto", Floor::Level(1)),
     ("outbound", Floor::Level(1)),

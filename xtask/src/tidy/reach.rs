@@ -5,7 +5,7 @@ use super::metadata::{Graph, Need};
 
 /// Crates that only think: time and chance come in as arguments, and nothing goes out but return values.
 pub(crate) const PURE: &[&str] =
-    &["opamp-proto", "host-proto", "reconcile", "scheduler", "model", "compose", "agent-config"];
+    &["backoff", "opamp-proto", "host-proto", "reconcile", "scheduler", "model", "compose", "agent-config"];
 
 /// What must not end up in a pure crate, whoever brings it.
 const IMPURE: &[(&str, &str)] = &[

@@ -47,14 +47,15 @@ pub(crate) struct WriteBehind {
 impl WriteBehind {
     /// Runs until `shutdown` is true, then writes what is left.
     pub(crate) async fn run(mut self, mut shutdown: watch::Receiver<bool>) {
-        let mut pause = self.interval;
+        let (pauses, mut failures) =
+            (backoff::Exponential::new(self.interval, LONGEST_PAUSE.max(self.interval)), 0_u32);
         loop {
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(pauses.delay(failures)) => {}
                 () = self.outgoing.full(), if self.kept.is_empty() => {}
                 _ = shutdown.wait_for(|stop| *stop) => break,
             }
-            pause = if self.turn().await { self.interval } else { (pause * 2).min(LONGEST_PAUSE) };
+            failures = if self.turn().await { 0 } else { failures.saturating_add(1) };
         }
         let until = Instant::now() + LAST_ATTEMPT;
         while !self.turn().await {

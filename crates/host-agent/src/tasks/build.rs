@@ -120,16 +120,17 @@ async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path)
 
 /// Pushes an image, and retries while the registry cannot be reached: a dropped link must not lose the build.
 async fn push(docker: &Docker<'_>, image: &str, patience: Duration) -> io::Result<String> {
-    let (started, mut pause) = (Instant::now(), Duration::from_secs(1));
+    let (started, mut retry) = (Instant::now(), 0);
     loop {
         match docker.run("push", &["--".to_owned(), image.to_owned()]).await {
             Err(error)
                 if started.elapsed() < patience
                     && NETWORK_ERRORS.iter().any(|it| error.to_string().contains(it)) =>
             {
+                let pause = backoff::Exponential::seconds(1, 15).delay(retry);
                 docker.task.log.line(&format!("retrying the push in {} s", pause.as_secs()));
                 tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(Duration::from_secs(15));
+                retry += 1;
             }
             result => return result,
         }
@@ -193,7 +194,7 @@ async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result
 
 /// Retries for about four minutes, which outlasts a dropped link or a server restart.
 async fn download(source: ServerBlobs, sha256: String) -> io::Result<Vec<u8>> {
-    let mut pauses = (0..8).map(|step| Duration::from_secs(1 << step));
+    let mut pauses = backoff::Exponential::seconds(1, 128).delays(8);
     loop {
         match (source.fetch(&sha256).await, pauses.next()) {
             (Ok(blob), _) if hex::encode(Sha256::digest(&blob)) == sha256 => return Ok(blob),

@@ -98,7 +98,7 @@ async fn apply(task: &Task, action: Action) -> Result<(), reconcile::Trouble> {
 /// this until the container is gone.
 async fn delete_when_unused(engine: std::sync::Arc<host_drivers::docker::Engine>, name: String) {
     let action = Action::DeleteVolume { name };
-    for pause in (0..12).map(|step| Duration::from_secs(1 << step)) {
+    for pause in backoff::Exponential::seconds(1, 2_048).delays(12) {
         tokio::time::sleep(pause).await;
         if engine.apply(&action, &DesiredState::empty("", 0)).await.is_ok() {
             return;

@@ -46,7 +46,7 @@ impl Backoff {
 
     fn ceiling(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
-        BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX)
+        backoff::Exponential::new(BACKOFF_MIN, BACKOFF_MAX).delay(self.failures)
     }
 
     fn between(&mut self, shortest: Duration, longest: Duration) -> Duration {

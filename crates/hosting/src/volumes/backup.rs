@@ -1,6 +1,5 @@
 //! The life of a backup: running on a host, uploading until it is verified at the target (H56, H57), and deletion.
 
-use std::time::Duration;
 
 use api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use host_proto::Secret;
@@ -27,8 +26,7 @@ use super::{changed, invalid, scan, schedule, transfer};
 use crate::Context;
 
 const MAX_COMMAND: usize = 8192;
-const FIRST_RETRY: Duration = Duration::from_secs(5);
-const LAST_RETRY: Duration = Duration::from_mins(15);
+const RETRY: backoff::Exponential = backoff::Exponential::seconds(5, 15 * 60);
 
 /// Validates options and fills in their defaults, from the volume's schedule if it has one.
 pub(super) fn resolve(options: BackupOptions, defaults: BackupOptions) -> Result<BackupOptions, ApiError> {
@@ -305,7 +303,7 @@ pub(super) async fn transfer(context: Context, backup: BackupRecord) {
     };
     if let Err(error) = attempt.await {
         tracing::warn!(backup = backup.id, "cannot update a backup: {}", error.detail());
-        tokio::time::sleep(FIRST_RETRY).await;
+        tokio::time::sleep(RETRY.delay(0)).await;
     }
     changed(&context, &backup.project);
 }
@@ -345,7 +343,7 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
 async fn postpone(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
     let state = backup.state;
     let note = move |it: &mut BackupRecord| {
-        it.retry_at = clock::now().after((FIRST_RETRY * (1 << it.failures.min(10))).min(LAST_RETRY)).0;
+        it.retry_at = clock::now().after(RETRY.delay(it.failures)).0;
         (it.error, it.failures) = (Some(error.clone()), it.failures.saturating_add(1));
         it.state == state
     };

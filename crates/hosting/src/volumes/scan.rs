@@ -37,15 +37,15 @@ struct Listing {
 
 /// Scans all targets at once, and then periodically.
 pub(super) async fn run(context: &Context) {
-    let mut retry = FIRST_RETRY;
+    let (retry, mut failures) = (backoff::Exponential::new(FIRST_RETRY, EVERY), 0_u32);
     loop {
         let targets = context.store.records::<TargetRecord>(Filter::Project(None)).await;
         let mut complete = targets.is_ok();
         for name in targets.iter().flatten().map(|it| it.name.as_str()).chain([SERVER_TARGET]) {
             complete &= scan_or_warn(context, name).await;
         }
-        tokio::time::sleep(if complete { EVERY } else { retry }).await;
-        retry = if complete { FIRST_RETRY } else { EVERY.min(retry * 2) };
+        tokio::time::sleep(if complete { EVERY } else { retry.delay(failures) }).await;
+        failures = if complete { 0 } else { failures.saturating_add(1) };
     }
 }
 

@@ -54,7 +54,8 @@ impl Download<'_> {
             };
             let stated = stated.ok_or_else(|| format!("download failed: {failure}"))?;
             tracing::debug!(%failure, "retrying a package download");
-            let backoff = self.limits.retry_pause.min(MAX_PAUSE) * (1 << (failures - 1));
+            let first = self.limits.retry_pause.min(MAX_PAUSE);
+            let backoff = backoff::Exponential::new(first, Duration::MAX).delay(failures - 1);
             let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
             tokio::time::sleep(stated.min(MAX_PAUSE) + backoff.mul_f64(0.5 + jitter)).await;
         }

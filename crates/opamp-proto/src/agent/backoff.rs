@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use backoff::Exponential;
+
 #[derive(Debug)]
 pub(super) struct Backoff {
-    first: Duration,
-    max: Duration,
+    ceiling: Exponential,
     failures: u32,
     /// Whether the one attempt without a pause has been used (ESTAB-7).
     instant_used: bool,
@@ -15,12 +16,17 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new(first: Duration, max: Duration, seed: u64) -> Self {
-        Self { first, max, failures: 0, instant_used: false, rng: fastrand::Rng::with_seed(seed) }
+        Self {
+            ceiling: Exponential::new(first, max),
+            failures: 0,
+            instant_used: false,
+            rng: fastrand::Rng::with_seed(seed),
+        }
     }
 
     /// The pause after one more failure.
     pub(super) fn next(&mut self) -> Duration {
-        let ceiling = self.first.saturating_mul(1 << self.failures.min(30)).min(self.max);
+        let ceiling = self.ceiling.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
         let millis = u64::try_from(ceiling.as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(self.rng.u64(0..=millis))

@@ -149,7 +149,7 @@ pub(super) struct Offering<T = ConfigOffer> {
 
 /// The pause after the offer was sent for the `times`-th time.
 fn pause(times: u8) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << u32::from(times.saturating_sub(1)).min(16))
+    backoff::Exponential::new(FIRST_PAUSE, FIRST_PAUSE * 65_536).delay(times.saturating_sub(1).into())
 }
 
 impl<T: Hashed> Offering<T> {
