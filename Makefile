@@ -39,14 +39,17 @@ test: ## Run everything that CI runs
 test-full: ## Run make test, plus Docker 28, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
 
-dist: ## Build the packages, install.sh and checksums in target/dist (options: docs/guide/install.md)
+dist: ## Build the packages for amd64 and arm64, install.sh and checksums in target/dist (options: docs/guide/install.md)
 	@tools/bootstrap dist
 ifndef MUSTER_BIN
 	@tools/bootstrap run
 	@$(REFRESH_CONSOLE)
 	@cargo build --locked --release --package muster
 endif
-	@tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" $(if $(MUSTER_CROSS_BIN),"$(MUSTER_CROSS_BIN)") "$(TARGET)/dist"
+	@cross="$(MUSTER_CROSS_BIN)"; \
+	  [[ -n "$(MUSTER_BIN)$$cross" ]] || { tools/bootstrap cross; cross=$$(tools/build-cross); }; \
+	  [[ $$cross != none ]] || cross=; \
+	  tools/dist "$(or $(MUSTER_BIN),$(TARGET)/release/muster)" $${cross:+"$$cross"} "$(TARGET)/dist"
 
 lint: ## Run the format checks, linters, dependency licence and source checks, and cargo xtask tidy
 	@tools/bootstrap lint

@@ -101,9 +101,9 @@ def serves_console_and_configures_an_agent(world, host, muster, log, data):
     return cli
 
 
-def run_binary(world, host, muster):
-    server = world.start("server", host.command(muster, "server", "--data-dir", "/var/muster", "--public-url", URL))
-    serves_console_and_configures_an_agent(world, host, [muster], lambda: "\n".join(server.lines), "/var/muster")
+def run_binary(world, host, *muster):
+    server = world.start("server", host.command(*muster, "server", "--data-dir", "/var/muster", "--public-url", URL))
+    serves_console_and_configures_an_agent(world, host, muster, lambda: "\n".join(server.lines), "/var/muster")
 
 
 def test_install_from_the_tarball(world):
@@ -154,6 +154,15 @@ def test_install_with_cargo(world):
     host.run("mount", "-t", "tmpfs", "none", ROOT)
     host.run("chroot", "/var/bare", "/muster", "--version")  # Only a static binary runs there.
     run_binary(world, host, "/var/bare/muster")
+
+
+@full_only
+def test_install_the_tarball_of_the_other_architecture_under_qemu(world):
+    check(os.environ.get("MUSTER_CROSS_BIN"), "MUSTER_CROSS_BIN is not set; `tools/test cross lab` sets it")
+    folder, host = dist(world.folder / "dist", os.environ["MUSTER_CROSS_BIN"], DIST_FORMATS="tarball"), machine(world)
+    (tarball,) = folder.glob(f"*{DEBIAN_ARCH[FOREIGN]}.tar.gz")
+    host.run("tar", "-xf", tarball, "--strip-components=1", "-C", "/usr/local/bin")
+    run_binary(world, host, shutil.which(f"qemu-{FOREIGN}-static") or f"qemu-{FOREIGN}", "/usr/local/bin/muster")
 
 
 def test_install_script_keeps_the_old_binary_when_the_new_one_cannot_run(world):
