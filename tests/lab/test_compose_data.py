@@ -4,7 +4,7 @@ import debian_images
 import images
 from grounds import ENGINES, OneHost, on_each_engine
 from private_registry import PrivateRegistry
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 STACK = """
 x-database: &database
@@ -53,6 +53,7 @@ def serves(ground, path, text):
     wait_for(f"{path} to answer {text}", lambda: equal(ground.page(8080, path), text, path) or True, 30)
 
 
+@full_only
 def test_compose_stack_with_nginx_a_migration_and_postgresql_updates_and_rolls_back_with_its_data(world):
     ground = OneHost(world, ENGINES[-1])
     plane = ground.plane

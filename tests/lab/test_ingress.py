@@ -77,6 +77,7 @@ def lossless_load(cluster: Cluster, ca: Pebble) -> Iterator[None]:
         equal(visitor.finish(), {"done"}, "answers to slow POSTs during the update")
 
 
+@full_only
 @starts_first
 def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_loss(
     world: World,

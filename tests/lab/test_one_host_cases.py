@@ -104,6 +104,7 @@ def test_h7_h10_the_name_of_what_was_replaced_leads_to_what_replaced_it(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_h32_h33_a_followed_log_goes_on_over_rotation_and_truncation(world):
     ground = OneHost(world)
     text = """\

@@ -69,6 +69,7 @@ def test_state_4_r42_a_reboot_without_the_control_plane_brings_everything_back(w
     ground.foreign.untouched(restarted=True)
 
 
+@full_only
 @on_each_engine
 def test_state_5_killed_agents_engines_and_servers_stop_nothing(world, engine):
     ground = running(world, engine)
@@ -135,6 +136,7 @@ def test_r29_an_engine_that_is_gone_for_20_seconds_is_no_reason_to_start_anythin
     ground.foreign.untouched()
 
 
+@full_only
 @on_each_engine
 def test_h37_r48_flushed_rules_are_back_within_35_seconds(world, engine):
     ground = running(world, engine)
