@@ -1,69 +1,10 @@
 //! What a configuration of an OpenTelemetry Collector means: components by kind, and the pipelines that use them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use model::document::tree::{Entry, Node, Place, Value};
-
-/// What a part of the configuration is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Area {
-    /// Takes data in.
-    Receiver,
-    /// Changes it.
-    Processor,
-    /// Sends it out.
-    Exporter,
-    /// Joins two pipelines.
-    Connector,
-    /// Serves the Collector itself.
-    Extension,
-    /// Data's way from receivers to exporters.
-    Pipeline,
-    /// The rest of `service`.
-    Service,
-    /// Any other key.
-    Other,
-}
-
-impl Area {
-    /// The kinds of components.
-    pub const COMPONENTS: [Self; 5] =
-        [Self::Receiver, Self::Processor, Self::Exporter, Self::Connector, Self::Extension];
-
-    /// The word in the API, the console and the command line.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Receiver => "receiver",
-            Self::Processor => "processor",
-            Self::Exporter => "exporter",
-            Self::Connector => "connector",
-            Self::Extension => "extension",
-            Self::Pipeline => "pipeline",
-            Self::Service => "service",
-            Self::Other => "other",
-        }
-    }
-
-    /// The key under which its components stand, in a configuration and in a pipeline.
-    pub const fn section(self) -> Option<&'static str> {
-        match self {
-            Self::Receiver => Some("receivers"),
-            Self::Processor => Some("processors"),
-            Self::Exporter => Some("exporters"),
-            Self::Connector => Some("connectors"),
-            Self::Extension => Some("extensions"),
-            Self::Pipeline | Self::Service | Self::Other => None,
-        }
-    }
-}
-
-impl fmt::Display for Area {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
+pub use model::states::Area;
 
 /// Something to say about a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]

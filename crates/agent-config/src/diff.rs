@@ -2,6 +2,8 @@
 //! both, and that two secrets differ is shown all the same.
 
 use crate::redact::{AliasedSecrets, redact_file};
+pub use model::states::ChangeKind as Change;
+use model::states::DiffLineKind;
 
 use super::files::{ConfigFile, ConfigFiles};
 
@@ -22,17 +24,6 @@ pub struct Difference {
     /// The components and pipelines that differ; none when neither side is a Collector's configuration, or when a
     /// side cannot be read.
     pub changes: Vec<ComponentChange>,
-}
-
-/// What happened to something.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Change {
-    /// It is new.
-    Added,
-    /// It is gone.
-    Removed,
-    /// It is another.
-    Changed,
 }
 
 /// One file that differs.
@@ -90,25 +81,15 @@ pub struct ComponentChange {
     pub detail: String,
 }
 
-impl Change {
-    /// The word in the API, the console and the command line.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Added => "added",
-            Self::Removed => "removed",
-            Self::Changed => "changed",
-        }
-    }
-}
-
 impl LineKind {
     /// The word in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Same { .. } => "same",
-            Self::Added { .. } => "added",
-            Self::Removed { .. } => "removed",
+            Self::Same { .. } => DiffLineKind::Same,
+            Self::Added { .. } => DiffLineKind::Added,
+            Self::Removed { .. } => DiffLineKind::Removed,
         }
+        .as_str()
     }
 }
 

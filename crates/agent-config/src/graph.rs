@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::document::tree::{Entry, Node, index};
 use model::document::yaml::Budget;
+pub use model::states::ChangeKind as Mark;
 use opamp_proto::wire::AgentConfigMap;
 
 use crate::collector::{self, Area};
@@ -14,28 +15,6 @@ use crate::{ConfigFiles, document, drift};
 pub const MAX_ITEMS: usize = 200;
 /// Longer names are truncated.
 const MAX_NAME: usize = 256;
-
-/// What a revision does to a pipeline or to a component in it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mark {
-    /// It is new.
-    Added,
-    /// It is gone.
-    Removed,
-    /// Its settings or components differ.
-    Changed,
-}
-
-impl Mark {
-    /// The word in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Added => "added",
-            Self::Removed => "removed",
-            Self::Changed => "changed",
-        }
-    }
-}
 
 /// A component in a pipeline.
 #[derive(Debug, Clone, PartialEq, Eq)]

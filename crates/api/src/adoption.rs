@@ -22,6 +22,7 @@ pub struct Adopt {
 #[non_exhaustive]
 pub struct Adoption {
     /// The host that the project was adopted on; `null` if it was not adopted.
+    #[schema(required)]
     pub host: Option<String>,
     /// Relative bind mounts, such as `./data`, that are used in place. Paths that overlap one are never uploaded.
     pub paths: Vec<String>,
@@ -42,6 +43,7 @@ pub struct ComposeProject {
     /// The named volumes that they mount.
     pub volumes: Vec<String>,
     /// The Muster project that adopted it.
+    #[schema(required)]
     pub adopted_as: Option<String>,
 }
 

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::states;
+
 /// Query of `GET /agents/attribute-keys`. Every field is optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -89,6 +91,7 @@ pub struct AgentPage {
     /// The page's agents.
     pub items: Vec<AgentSummary>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total number of matching agents.
     pub total: u64,
@@ -100,44 +103,62 @@ pub struct AgentSummary {
     /// The agent's identity: a UUID as text.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `service.namespace`.
+    #[schema(required)]
     pub namespace: Option<String>,
     /// `service.version`.
+    #[schema(required)]
     pub version: Option<String>,
     /// `service.instance.id`.
+    #[schema(required)]
     pub instance_id: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// `os.type`.
+    #[schema(required)]
     pub os: Option<String>,
     /// `connected`, `silent` or `disconnected`.
+    #[schema(value_type = states::ConnectionState)]
     pub state: String,
     /// Transport of the last connection: `websocket` or `http`.
+    #[schema(value_type = Option<states::Transport>, required)]
     pub transport: Option<String>,
     /// Remote address of the connection.
+    #[schema(required)]
     pub peer_address: Option<String>,
     /// When it connected; `null` while disconnected.
+    #[schema(required)]
     pub connected_since: Option<String>,
     /// When it was last seen.
+    #[schema(required)]
     pub last_seen: Option<String>,
     /// Its last health report; `null` when it never reported health.
+    #[schema(required)]
     pub healthy: Option<bool>,
     /// The status text of that report.
+    #[schema(required)]
     pub health_status: Option<String>,
     /// Reported remote configuration status; `null` if never reported.
+    #[schema(required)]
     pub remote_config: Option<RemoteConfig>,
     /// Capability names, as in the OpAMP specification.
     pub capabilities: Vec<String>,
     /// The agent that replaced this one.
+    #[schema(required)]
     pub replaced_by: Option<String>,
     /// The agent that this one replaced.
+    #[schema(required)]
     pub replaces: Option<String>,
     /// Labels set by operators.
     #[serde(default)]
+    #[schema(required)]
     pub labels: BTreeMap<String, String>,
     /// The assigned configuration and its state.
     #[serde(default)]
+    #[schema(required)]
     pub config: AgentConfig,
 }
 
@@ -145,17 +166,22 @@ pub struct AgentSummary {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
     /// `in sync`, `offered`, `applying`, `failed`, `drifted`, `not configurable` or `unmanaged`.
+    #[schema(value_type = states::ConfigState)]
     pub state: String,
     /// Name of the configuration.
+    #[schema(required)]
     pub config: Option<String>,
     /// Number of the revision.
+    #[schema(required)]
     pub revision: Option<u32>,
     /// The assignment that selects it.
+    #[schema(required)]
     pub assignment: Option<String>,
     /// Whether the agent is pinned to the revision.
     #[serde(rename = "override")]
     pub pinned: bool,
     /// Why it failed or cannot be configured.
+    #[schema(required)]
     pub reason: Option<String>,
 }
 
@@ -163,8 +189,10 @@ pub struct AgentConfig {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConfig {
     /// `unset`, `applied`, `applying` or `failed`.
+    #[schema(value_type = states::RemoteConfigState)]
     pub status: String,
     /// Why it failed.
+    #[schema(required)]
     pub error: Option<String>,
 }
 
@@ -181,32 +209,44 @@ pub struct AgentDetail {
     /// Capability bits unknown to this version, as a decimal string.
     pub unknown_capability_bits: String,
     /// The health tree.
+    #[schema(required)]
     pub health: Option<Health>,
     /// The effective configuration, with secrets masked.
+    #[schema(required)]
     pub effective_config: Option<EffectiveConfig>,
     /// Available components.
+    #[schema(required)]
     pub components: Option<Components>,
     /// Package statuses, as reported.
+    #[schema(required)]
     pub package_statuses: Option<Value>,
     /// Package statuses, as reported.
+    #[schema(required)]
     pub connection_settings_status: Option<Value>,
     /// Custom message capabilities that it supports.
     pub custom_capabilities: Vec<String>,
     /// The remote configuration's status in full.
+    #[schema(required)]
     pub remote_config_status: Option<RemoteConfigStatus>,
     /// The sequence number of its last message; `null` while it is not connected here.
+    #[schema(required)]
     pub sequence_num: Option<u64>,
     /// When its instance_uid was bound to a credential.
+    #[schema(required)]
     pub enrolled_at: Option<String>,
     /// The credential it is bound to.
+    #[schema(required)]
     pub credential: Option<CredentialRef>,
     /// When it was first seen.
+    #[schema(required)]
     pub first_seen: Option<String>,
     /// The offered configuration; `null` if unmanaged.
     #[serde(default)]
+    #[schema(required)]
     pub offered: Option<Offered>,
     /// Differences between the effective and offered configurations; `null` if unknown.
     #[serde(default)]
+    #[schema(required)]
     pub drift: Option<Vec<Drift>>,
 }
 
@@ -231,6 +271,7 @@ pub struct Drift {
     /// The offered value, with secrets masked.
     pub offered: String,
     /// The effective value; `null` if missing.
+    #[schema(required)]
     pub effective: Option<String>,
 }
 
@@ -250,6 +291,7 @@ pub struct Attribute {
     pub key: String,
     /// `string`, `bool`, `int`, `double`, `bytes`, `array`, `map` or `empty`.
     #[serde(rename = "type")]
+    #[schema(value_type = states::AttributeType)]
     pub kind: String,
     /// The value. Integers and non-finite doubles are strings; bytes are base64.
     pub value: Value,
@@ -265,8 +307,10 @@ pub struct Health {
     /// May be empty.
     pub last_error: String,
     /// When the component started.
+    #[schema(required)]
     pub start_time: Option<String>,
     /// When the status was observed.
+    #[schema(required)]
     pub status_time: Option<String>,
     /// Attributes of the component.
     pub attributes: Vec<Attribute>,
@@ -296,6 +340,7 @@ pub struct ConfigFile {
     /// Whether anything was masked.
     pub redacted: bool,
     /// `utf8`, or `base64` for a binary body.
+    #[schema(value_type = states::Encoding)]
     pub encoding: String,
 }
 
@@ -314,8 +359,10 @@ pub struct RemoteConfigStatus {
     /// Hash of the configuration that this status refers to, hex.
     pub hash: String,
     /// `unset`, `applied`, `applying` or `failed`.
+    #[schema(value_type = states::RemoteConfigState)]
     pub status: String,
     /// Why it failed.
+    #[schema(required)]
     pub error: Option<String>,
 }
 

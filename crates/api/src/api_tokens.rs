@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// An API token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiToken {
@@ -11,16 +13,20 @@ pub struct ApiToken {
     /// Label chosen by its creator.
     pub label: String,
     /// `viewer`, `operator` or `admin`; capped at the owner's role.
+    #[schema(value_type = states::Role)]
     pub role: String,
     /// The owner.
     pub created_by: String,
     /// RFC 3339.
     pub created_at: String,
     /// Expiry time; `null` if it never expires.
+    #[schema(required)]
     pub expires_at: Option<String>,
     /// Revocation time; `null` if not revoked.
+    #[schema(required)]
     pub revoked_at: Option<String>,
     /// When it was last used, to the minute.
+    #[schema(required)]
     pub last_used_at: Option<String>,
 }
 
@@ -38,6 +44,7 @@ pub struct NewApiToken {
     /// 1 to 100 characters.
     pub label: String,
     /// `viewer`, `operator` or `admin`; cannot exceed the caller's role.
+    #[schema(value_type = states::Role)]
     pub role: String,
     /// Lifetime, such as `90s`, `15m`, `12h` or `90d`. Omitted or `null`: no expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]

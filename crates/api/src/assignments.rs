@@ -6,6 +6,8 @@ mod staged;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::states;
+
 pub use self::staged::{
     RolloutPoint, RolloutStage, RolloutStrategy, RolloutTimeline, StagedAssignment, StagedPatch,
     StagedPreview, StagedRevision,
@@ -35,6 +37,7 @@ pub struct AssignmentPage {
     /// The page's assignments, highest priority first.
     pub items: Vec<Assignment>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total number of matches.
     pub total: u64,
@@ -52,14 +55,17 @@ pub struct Assignment {
     /// The matching assignment with the highest priority wins; ties go to the older one.
     pub priority: i32,
     /// `rolling`, `paused`, `done`, `aborted`, `clearing`, `rolling back` or `rolled back`.
+    #[schema(value_type = states::AssignmentState)]
     pub state: String,
     /// The target revision during a rollout, otherwise the settled revision.
     pub revision: u32,
     /// The revision for agents not released by a rollout; `null` until the first rollout completes.
+    #[schema(required)]
     pub settled_revision: Option<u32>,
     /// Batch size, as a percentage of eligible agents (1 to 100).
     pub batch_percent: u32,
     /// Why the rollout is paused, or was aborted or rolled back.
+    #[schema(required)]
     pub pause: Option<Pause>,
     /// Rollout progress.
     pub progress: Progress,
@@ -79,6 +85,7 @@ pub struct AssignmentStatusPage {
     /// The page's assignments, highest priority first.
     pub items: Vec<AssignmentStatus>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total number of matches.
     pub total: u64,
@@ -93,24 +100,31 @@ pub struct AssignmentStatus {
     pub assignment: Assignment,
     /// How many of the agents in `progress.applied` last reported that they are unhealthy.
     #[serde(default)]
+    #[schema(required)]
     pub unhealthy: u64,
     /// The batch size of the current or last rollout; `batch_percent` is the default for the next one.
     #[serde(default)]
+    #[schema(required)]
     pub rollout_batch_percent: Option<u32>,
     /// What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`.
     #[serde(default)]
+    #[schema(value_type = states::AssignmentKind, required)]
     pub kind: String,
     /// For a package, the version of `revision`.
     #[serde(default)]
+    #[schema(required)]
     pub version: Option<String>,
     /// The defaults for its rollouts; only the fields that were set.
     #[serde(default)]
+    #[schema(required)]
     pub strategy: RolloutStrategy,
     /// The strategy of the current or last rollout, with every field.
     #[serde(default)]
+    #[schema(required)]
     pub rollout_strategy: RolloutStrategy,
     /// Where that rollout stands.
     #[serde(default)]
+    #[schema(required)]
     pub stage: RolloutStage,
 }
 
@@ -127,12 +141,16 @@ impl std::ops::Deref for AssignmentStatus {
 pub struct Pause {
     /// `failed`, `health lost`, `no answer`, `left`, `restart loop`, `disconnected`, `telemetry`, `no canary` or
     /// `operator`.
+    #[schema(value_type = states::PauseKind)]
     pub kind: String,
     /// The instance_uid of the agent that stopped it.
+    #[schema(required)]
     pub agent: Option<String>,
     /// `service.name` of that agent.
+    #[schema(required)]
     pub agent_name: Option<String>,
     /// `host.name` of that agent.
+    #[schema(required)]
     pub host: Option<String>,
     /// Human-readable reason.
     pub text: String,
@@ -247,6 +265,7 @@ pub struct AssignedPage {
     /// The page's agents.
     pub items: Vec<AssignedAgent>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total across all pages.
     pub total: u64,
@@ -258,16 +277,22 @@ pub struct AssignedAgent {
     /// Its identity.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// `connected`, `silent` or `disconnected`.
+    #[schema(value_type = states::ConnectionState)]
     pub connection: String,
     /// The state of its configuration, as in [`crate::agents::AgentConfig`].
+    #[schema(value_type = states::ConfigState)]
     pub state: String,
     /// Its desired revision.
+    #[schema(required)]
     pub revision: Option<u32>,
     /// Why it failed.
+    #[schema(required)]
     pub error: Option<String>,
     /// Whether the rollout has released it.
     pub released: bool,
@@ -329,18 +354,25 @@ pub struct PreviewAgent {
     /// Its identity.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// `connected`, `silent` or `disconnected`.
+    #[schema(value_type = states::ConnectionState)]
     pub connection: String,
     /// `gets`, `has it`, `offline`, `not configurable`, `outranked` or `overridden`.
+    #[schema(value_type = states::PreviewEffect)]
     pub outcome: String,
     /// Explanation of the outcome, if needed.
+    #[schema(required)]
     pub reason: Option<String>,
     /// Its currently assigned revision.
+    #[schema(required)]
     pub now: Option<RevisionRef>,
     /// Its current configuration state, as in `AssignedAgent.state`; `null` if not evaluated yet.
+    #[schema(value_type = Option<states::ConfigState>, required)]
     pub state: Option<String>,
 }
 
@@ -390,15 +422,20 @@ pub struct AgentAssignment {
     /// The assignment's ID.
     pub assignment: String,
     /// `package`, `opamp`, `telemetry` or `other`.
+    #[schema(value_type = states::AssignmentKind)]
     pub kind: String,
     /// `package/NAME` or `connection/NAME`.
     pub config: String,
     /// The revision released to the agent; `null` while it waits for its batch.
+    #[schema(required)]
     pub revision: Option<u32>,
     /// For a package, the version of `revision`.
+    #[schema(required)]
     pub version: Option<String>,
     /// As in [`AssignedAgent`].
+    #[schema(value_type = states::ConfigState)]
     pub state: String,
     /// The error or progress.
+    #[schema(required)]
     pub reason: Option<String>,
 }

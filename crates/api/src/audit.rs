@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::states;
+
 /// Query of `GET /audit` and of its export. Every field is optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -54,8 +56,10 @@ pub struct AuditItem {
     /// The affected object, such as `config/otel`.
     pub object: String,
     /// Relevant values before the change. Never includes secrets or configuration contents.
+    #[schema(required)]
     pub before: Option<Value>,
     /// Relevant values after the change.
+    #[schema(required)]
     pub after: Option<Value>,
 }
 
@@ -63,6 +67,7 @@ pub struct AuditItem {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditActor {
     /// `user`, `token` (an API token) or `system` (the server, or a local command on its machine).
+    #[schema(value_type = states::ActorKind)]
     pub kind: String,
     /// The user's name, or the token's label and number.
     pub name: String,
@@ -74,6 +79,7 @@ pub struct AuditPage {
     /// Newest first.
     pub items: Vec<AuditItem>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total number of matching entries.
     pub total: u64,

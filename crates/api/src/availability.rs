@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// The failover timers, and the hosts that they are running for.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Failover {
@@ -13,6 +15,7 @@ pub struct Failover {
     /// Time offline after which its stateless replicas start elsewhere.
     pub failover_after_seconds: u64,
     /// Set while mass silence holds rescheduling: when the hold expires, RFC 3339.
+    #[schema(required)]
     pub held_until: Option<String>,
     /// The unresponsive hosts.
     pub hosts: Vec<HostOutage>,
@@ -26,8 +29,10 @@ pub struct HostOutage {
     /// Its name.
     pub name: String,
     /// `silent`, `held`, `offline` or `failed_over`.
+    #[schema(value_type = states::OutageStage)]
     pub state: String,
     /// When its stateless replicas start elsewhere, RFC 3339.
+    #[schema(required)]
     pub failover_at: Option<String>,
 }
 
@@ -55,6 +60,7 @@ pub struct Drain {
     /// The host's name.
     pub host: String,
     /// `normal`, `cordoned`, `draining` or `maintenance`.
+    #[schema(value_type = states::HostMode)]
     pub mode: String,
     /// Whether everything that is to move or stop has done so.
     pub drained: bool,
@@ -72,8 +78,10 @@ pub struct DrainItem {
     /// Its number.
     pub number: u32,
     /// `move`, `restart` (it stops before it starts elsewhere) or `stay`.
+    #[schema(value_type = states::DrainAction)]
     pub action: String,
     /// Why it stays or restarts, or what its move waits for.
+    #[schema(required)]
     pub reason: Option<String>,
     /// Whether its container runs.
     pub running: bool,
@@ -100,6 +108,7 @@ pub struct ReplicaPlacement {
     /// The placement rule that applies to it.
     pub reason: String,
     /// Why it does not fail over; absent if it does.
+    #[schema(required)]
     pub pinned_by: Option<String>,
 }
 

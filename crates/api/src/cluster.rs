@@ -3,10 +3,13 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// The live servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
     /// `sqlite` or `postgresql`.
+    #[schema(value_type = states::Database)]
     pub database: String,
     /// Oldest first.
     pub servers: Vec<ClusterServer>,
@@ -24,5 +27,6 @@ pub struct ClusterServer {
     /// When it started (RFC 3339).
     pub started_at: String,
     /// How many agents have a session on it; null if the leader cannot reach it.
+    #[schema(required)]
     pub connected_agents: Option<u64>,
 }

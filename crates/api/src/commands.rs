@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// The largest payload of a custom message, in bytes.
 pub const MAX_CUSTOM_DATA: usize = 256 * 1024;
 
@@ -35,11 +37,14 @@ pub struct RestartedAgent {
     /// The agent.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// `requested`, then `restarted`, `reconnected`, `unhealthy` or `timed out`. An agent that was not sent the command
     /// is `offline`, `unsupported` or `unapproved`.
+    #[schema(value_type = states::RestartState)]
     pub state: String,
 }
 
@@ -65,6 +70,7 @@ pub struct CustomMessage {
     /// When it was queued or received, RFC 3339.
     pub at: String,
     /// `to_agent` or `from_agent`.
+    #[schema(value_type = states::CustomMessageDirection)]
     pub direction: String,
     /// The custom capability.
     pub capability: String,
@@ -72,6 +78,7 @@ pub struct CustomMessage {
     #[serde(rename = "type")]
     pub kind: String,
     /// The payload, base64. `null`: it was larger than 256 KiB and was not kept.
+    #[schema(required)]
     pub content: Option<String>,
     /// The payload's size in bytes.
     pub size: u64,

@@ -13,12 +13,15 @@ pub struct CheckedPreview {
     pub preview: Preview,
     /// Who could not run it.
     #[serde(default)]
+    #[schema(required)]
     pub missing_components: MissingComponents,
     /// The number of agents in each stage.
     #[serde(default)]
+    #[schema(required)]
     pub stages: Vec<u64>,
     /// The strategy that the rollout would have, with every field.
     #[serde(default)]
+    #[schema(required)]
     pub strategy: RolloutStrategy,
 }
 
@@ -39,8 +42,10 @@ pub struct AgentMissingComponents {
     /// The agent.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// Such as `receivers/kafka`.
     pub components: Vec<String>,

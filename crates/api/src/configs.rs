@@ -4,6 +4,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::states;
+
 /// Query of `GET /configs`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -25,6 +27,7 @@ pub struct ConfigPage {
     /// The page's configurations, by name.
     pub items: Vec<ConfigSummary>,
     /// Cursor of the next page; `null` on the last page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
     /// Total number of matches.
     pub total: u64,
@@ -224,6 +227,7 @@ pub struct Check {
     pub problems: Vec<ConfigProblem>,
     /// What saving them would do: `created`, `changed` or `unchanged`. Only when `config` was given and they are valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::SaveOutcome>)]
     pub outcome: Option<String>,
     /// The latest revision number after saving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -240,6 +244,7 @@ pub struct ConfigProblem {
     /// The column in characters, from 1; 0 when it is about the whole line.
     pub column: u32,
     /// `error` (it is not accepted) or `warning`.
+    #[schema(value_type = states::Severity)]
     pub severity: String,
     /// What is wrong.
     pub message: String,
@@ -289,6 +294,7 @@ pub struct FileDiff {
     /// Its name.
     pub name: String,
     /// `added`, `removed` or `changed`.
+    #[schema(value_type = states::ChangeKind)]
     pub change: String,
     /// Every line of both sides, in order.
     pub lines: Vec<DiffLine>,
@@ -298,10 +304,13 @@ pub struct FileDiff {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiffLine {
     /// `same`, `added` or `removed`.
+    #[schema(value_type = states::DiffLineKind)]
     pub kind: String,
     /// Its number in the old text, from 1.
+    #[schema(required)]
     pub old: Option<u32>,
     /// Its number in the new text, from 1.
+    #[schema(required)]
     pub new: Option<u32>,
     /// The line, without its line ending.
     pub text: String,
@@ -311,10 +320,12 @@ pub struct DiffLine {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Change {
     /// `receiver`, `processor`, `exporter`, `connector`, `extension`, `pipeline`, `service` or `other`.
+    #[schema(value_type = states::Area)]
     pub area: String,
     /// Its name, such as `otlp/backend`.
     pub name: String,
     /// `added`, `removed` or `changed`.
+    #[schema(value_type = states::ChangeKind)]
     pub change: String,
     /// Human-readable description of the change; may be empty.
     pub detail: String,

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Response of `GET /connections`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConnectionList {
@@ -19,6 +21,7 @@ pub struct ConnectionProfile {
     /// The profile's name.
     pub name: String,
     /// `opamp`, `telemetry` or `other`.
+    #[schema(value_type = states::ConnectionKind)]
     pub kind: String,
     /// The revision number.
     pub revision: u32,
@@ -161,6 +164,7 @@ pub struct TokenRotation {
     /// The label of both.
     pub label: String,
     /// `rotating`, `done` (the old token was revoked) or `cancelled` (the new one was).
+    #[schema(value_type = states::RotationState)]
     pub state: String,
     /// When it started, RFC 3339.
     pub started_at: String,

@@ -5,6 +5,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::audit::AuditActor;
+use crate::states;
 
 /// Response of `GET /agents/{uid}/timeline`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -26,12 +27,16 @@ pub struct TimelineItem {
     /// What was changed: `agent/…`, `assignment/7`.
     pub object: String,
     /// The actor; `null` for events caused by the agent or a rollout.
+    #[schema(required)]
     pub actor: Option<AuditActor>,
     /// Human-readable details, if any.
+    #[schema(required)]
     pub text: Option<String>,
     /// Relevant values before the change, as in the audit log.
+    #[schema(required)]
     pub before: Option<Value>,
     /// Relevant values after the change.
+    #[schema(required)]
     pub after: Option<Value>,
 }
 
@@ -50,10 +55,12 @@ pub struct AgentMessage {
     /// When it was sent or received, RFC 3339.
     pub at: String,
     /// `from agent` or `to agent`.
+    #[schema(value_type = states::MessageDirection)]
     pub direction: String,
     /// Its length in bytes, without framing and before compression.
     pub size: u64,
     /// The fields, named as in the specification. Secrets in configurations are masked; connection settings
     /// and custom messages show only their presence. `null` if too large to store.
+    #[schema(required)]
     pub body: Option<Value>,
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// A host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Host {
@@ -13,10 +15,13 @@ pub struct Host {
     /// Display name.
     pub name: String,
     /// `online`, `offline` or `joining` (never connected).
+    #[schema(value_type = states::HostState)]
     pub state: String,
     /// When it entered this state, RFC 3339; `null` if it never connected.
+    #[schema(required)]
     pub since: Option<String>,
     /// `normal`, `cordoned` (no new replicas), `draining` or `maintenance`.
+    #[schema(value_type = states::HostMode)]
     pub mode: String,
     /// Whether removals are suspended after the server was restored from a backup. The host only creates and
     /// updates until an operator clears this.
@@ -28,6 +33,7 @@ pub struct Host {
     /// Its address in the mesh.
     pub mesh_ip: String,
     /// Remote address of its connection.
+    #[schema(required)]
     pub address: Option<String>,
     /// The agent's version.
     pub agent_version: String,
@@ -42,14 +48,17 @@ pub struct Host {
     /// Memory in bytes.
     pub memory_bytes: u64,
     /// Available memory in bytes.
+    #[schema(required)]
     pub memory_available_bytes: Option<u64>,
     /// CPU utilization over the last interval, 0 to 1.
+    #[schema(required)]
     pub cpu_used: Option<f64>,
     /// Size of the container engine's disk in bytes.
     pub disk_total_bytes: u64,
     /// Free space on that disk in bytes.
     pub disk_free_bytes: u64,
     /// Container engine version; `null` if the engine is not responding.
+    #[schema(required)]
     pub engine: Option<String>,
     /// Desired number of replicas.
     pub replicas: u32,
@@ -64,10 +73,12 @@ pub struct Host {
     /// `/etc/machine-id`; matches the `host.id` of OpAMP agents on this host.
     pub machine_id: String,
     /// Clock skew in milliseconds; positive if the host is ahead.
+    #[schema(required)]
     pub clock_skew_ms: Option<i64>,
     /// RFC 3339.
     pub joined_at: String,
     /// When it was last seen, RFC 3339.
+    #[schema(required)]
     pub last_seen: Option<String>,
     /// Incremented on each operator change; the host's `ETag`.
     pub version: u64,
@@ -92,6 +103,7 @@ pub struct ChangeHost {
     pub labels: Option<BTreeMap<String, String>>,
     /// `normal` or `cordoned`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::SettableHostMode>)]
     pub mode: Option<String>,
     /// Replaces all allowed paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,8 +119,10 @@ pub struct HostLogLine {
     /// RFC 3339.
     pub at: String,
     /// `error`, `warn`, `deploy`.
+    #[schema(value_type = states::HostLogLevel)]
     pub level: String,
     /// `agent`, `docker`, `net`, `replica`.
+    #[schema(value_type = states::HostLogSource)]
     pub source: String,
     /// The message.
     pub text: String,
@@ -127,10 +141,12 @@ pub struct JoinToken {
     /// Its id.
     pub id: String,
     /// `waiting`, `used`, `expired`, `revoked`.
+    #[schema(value_type = states::JoinTokenState)]
     pub state: String,
     /// Name for the new host; if empty, its hostname.
     pub host_name: String,
     /// The host to replace.
+    #[schema(required)]
     pub for_host: Option<String>,
     /// Who created it.
     pub created_by: String,
@@ -139,8 +155,10 @@ pub struct JoinToken {
     /// RFC 3339.
     pub expires_at: String,
     /// RFC 3339.
+    #[schema(required)]
     pub used_at: Option<String>,
     /// The host that joined with it.
+    #[schema(required)]
     pub used_by: Option<String>,
 }
 

@@ -11,10 +11,13 @@ use crate::components::CheckedPreview;
 #[non_exhaustive]
 pub struct Impact {
     /// Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
+    #[schema(required)]
     pub deleted_resources: ImpactList,
     /// Collectors that would stop collecting. `detail` is the reason.
+    #[schema(required)]
     pub stopped_collectors: ImpactList,
     /// Agents that would be offered nothing, because the configuration is not for their kind. `detail` is the reason.
+    #[schema(required)]
     pub withheld: ImpactList,
 }
 
@@ -35,8 +38,10 @@ pub struct ImpactItem {
     /// The agent.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// Whether it is connected.
     pub connected: bool,
@@ -50,6 +55,7 @@ pub struct ImpactItem {
 pub struct ImpactPreview {
     /// What the rollout would delete, stop or withhold.
     #[serde(default)]
+    #[schema(required)]
     pub impact: Impact,
     /// Who would get the revision.
     #[serde(flatten)]

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Response of `GET /domains`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DomainList {
@@ -26,6 +28,7 @@ pub struct Domain {
     /// Whether it gets a certificate and HTTP redirects to HTTPS.
     pub https: bool,
     /// What the container speaks: `http` or `h2c`.
+    #[schema(value_type = states::DomainProtocol)]
     pub protocol: String,
     /// Whether the prefix is removed from forwarded requests.
     pub strip_path: bool,
@@ -36,16 +39,21 @@ pub struct Domain {
     /// Where it is served.
     pub url: String,
     /// `compose` or `manual`.
+    #[schema(value_type = states::DomainSource)]
     pub source: String,
     /// Replicas that it routes to.
     pub backends: usize,
     /// `off`, `pending`, `valid`, `renewing`, `failed` or `expired`.
+    #[schema(value_type = states::CertificateState)]
     pub certificate_state: String,
     /// The certificate that is served.
+    #[schema(required)]
     pub certificate: Option<DomainCertificate>,
     /// Why it is not served, or why its certificate was not issued or renewed.
+    #[schema(required)]
     pub error: Option<String>,
     /// Time of the next attempt, RFC 3339.
+    #[schema(required)]
     pub retry_at: Option<String>,
 }
 
@@ -73,6 +81,7 @@ pub struct NewDomain {
     /// Whether it gets a certificate and HTTP redirects to HTTPS.
     pub https: Option<bool>,
     /// What the container speaks: `http` or `h2c`.
+    #[schema(value_type = Option<states::DomainProtocol>)]
     pub protocol: Option<String>,
     /// Whether the prefix is removed from forwarded requests.
     pub strip_path: Option<bool>,
@@ -97,6 +106,7 @@ pub struct DomainCertificate {
     /// Its DNS names.
     pub names: Vec<String>,
     /// `acme` or `uploaded`.
+    #[schema(value_type = states::CertificateSource)]
     pub source: String,
     /// The issuer's distinguished name.
     pub issuer: String,
@@ -184,6 +194,7 @@ pub struct IngressHost {
     /// Whether it obtains the certificates.
     pub primary: bool,
     /// Why its proxy is not serving.
+    #[schema(required)]
     pub error: Option<String>,
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
 use crate::tasks::Task;
 
 /// A job of a service's current release.
@@ -18,16 +19,21 @@ pub struct Job {
     /// It runs before each release.
     pub pre_deploy: bool,
     /// Its cron expression.
+    #[schema(required)]
     pub schedule: Option<String>,
     /// The time zone of the schedule.
     pub timezone: String,
     /// `skip`, `queue`, `replace` or `allow`.
+    #[schema(value_type = states::Overlap)]
     pub overlap: String,
     /// `latest` or `none`.
+    #[schema(value_type = states::CatchUp)]
     pub catch_up: String,
     /// The next scheduled run (RFC 3339).
+    #[schema(required)]
     pub next_run_at: Option<String>,
     /// The latest run.
+    #[schema(required)]
     pub last_run: Option<Task>,
 }
 

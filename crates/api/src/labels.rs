@@ -41,5 +41,6 @@ pub struct LabelOutcome {
     pub changed: u64,
     /// Number of agents left unchanged because they would exceed 64 labels.
     #[serde(default)]
+    #[schema(required)]
     pub full: u64,
 }

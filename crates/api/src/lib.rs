@@ -30,6 +30,7 @@ pub mod registry;
 pub mod services;
 pub mod session;
 pub mod shown;
+mod states;
 pub mod streams;
 pub mod supervisor;
 pub mod tasks;

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// The mesh.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Mesh {
@@ -26,8 +28,10 @@ pub struct MeshHost {
     /// Its WireGuard public key in base64.
     pub public_key: String,
     /// `healthy`, `connecting`, `degraded`, `failed`, `offline`, `standalone` (no peers) or `unsupported` (old agent).
+    #[schema(value_type = states::MeshHostState)]
     pub state: String,
     /// `kernel` or `userspace`.
+    #[schema(required)]
     pub backend: Option<String>,
     /// Problems of the host itself, each with its fix.
     pub problems: Vec<String>,
@@ -57,6 +61,7 @@ pub struct MeshNetwork {
     /// Its subnet on this host.
     pub subnet: String,
     /// The subnet by which other hosts reach it.
+    #[schema(required)]
     pub mesh_subnet: Option<String>,
 }
 
@@ -68,15 +73,19 @@ pub struct MeshLink {
     /// The peer's name.
     pub peer: String,
     /// `up`, `connecting`, `degraded` (large packets are lost) or `down`.
+    #[schema(value_type = states::MeshLinkState)]
     pub state: String,
     /// Where packets are sent.
+    #[schema(required)]
     pub endpoint: Option<String>,
     /// Round-trip time in milliseconds.
+    #[schema(required)]
     pub rtt_ms: Option<f64>,
     /// Bytes received.
     pub rx_bytes: u64,
     /// Bytes sent.
     pub tx_bytes: u64,
     /// The cause and the fix, if it is degraded or down.
+    #[schema(required)]
     pub problem: Option<String>,
 }

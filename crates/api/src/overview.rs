@@ -15,6 +15,7 @@ pub struct Overview {
     /// Agent counts by state.
     pub agents: AgentCounts,
     /// SHA-256 of the CA's public key (SPKI), hex; `null` without TLS or with a custom certificate.
+    #[schema(required)]
     pub ca_fingerprint: Option<String>,
     /// The URL that agents connect to.
     pub opamp_endpoint: String,
@@ -23,19 +24,24 @@ pub struct Overview {
     /// When the data was restored from a backup; `null` if never. Changes between the backup and the restore
     /// are unknown to the server.
     #[serde(default)]
+    #[schema(required)]
     pub restored_at: Option<String>,
     /// Agent counts by configuration state.
     #[serde(default)]
+    #[schema(required)]
     pub config: ConfigCounts,
     /// Assignments in progress: `rolling`, `paused` or `clearing`.
     #[serde(default)]
+    #[schema(required)]
     pub rollouts: Vec<Assignment>,
     /// The most frequent versions, at most 20.
     #[serde(default)]
+    #[schema(required)]
     pub versions: Vec<VersionCount>,
     /// The 10 most frequent errors of agents that failed in the last hour and are still failing. Reset when
     /// the server restarts.
     #[serde(default)]
+    #[schema(required)]
     pub failures: Vec<Failure>,
 }
 

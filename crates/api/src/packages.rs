@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::states;
+
 /// The largest package file, in bytes.
 pub const MAX_PACKAGE_BYTES: u64 = 4 << 30;
 /// The largest signature, in bytes.
@@ -21,6 +23,7 @@ pub struct Package {
     /// The name that agents see.
     pub name: String,
     /// `top-level` or `addon`.
+    #[schema(value_type = states::PackageType)]
     pub r#type: String,
     /// Number of assignments.
     pub assignments: u64,

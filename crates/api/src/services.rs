@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// A file with its text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TextFile {
@@ -70,6 +72,7 @@ pub struct PlannedService {
     /// Its name.
     pub name: String,
     /// `new`, `changed`, `scaled`, `unchanged`, `removed`.
+    #[schema(value_type = states::ServiceChange)]
     pub change: String,
     /// Human-readable changes, such as `image nginx:1 → nginx:2`.
     pub changes: Vec<String>,
@@ -91,8 +94,10 @@ pub struct Deployment {
     /// The project name.
     pub project: String,
     /// `running`, `rolling back`, `done`, `rolled back`, `superseded`.
+    #[schema(value_type = states::DeploymentState)]
     pub state: String,
     /// Why it was rolled back.
+    #[schema(required)]
     pub reason: Option<String>,
     /// The services in the deployment.
     pub services: Vec<DeployedService>,
@@ -103,6 +108,7 @@ pub struct Deployment {
     /// RFC 3339.
     pub created_at: String,
     /// RFC 3339.
+    #[schema(required)]
     pub finished_at: Option<String>,
 }
 
@@ -112,14 +118,19 @@ pub struct DeployedService {
     /// Its name.
     pub name: String,
     /// The previous release number.
+    #[schema(required)]
     pub from: Option<u32>,
     /// The new release number; `null` if the service is removed.
+    #[schema(required)]
     pub to: Option<u32>,
     /// `waiting`, `done`, `failed`.
+    #[schema(value_type = states::DeployedState)]
     pub state: String,
     /// Why it failed, or a warning from its replicas when it is done.
+    #[schema(required)]
     pub reason: Option<String>,
     /// What it waits for.
+    #[schema(required)]
     pub waits_for: Option<String>,
     /// Ready replicas of the new release.
     pub ready: u32,
@@ -127,6 +138,7 @@ pub struct DeployedService {
     pub wanted: u32,
     /// Ready replicas of the previous release.
     #[serde(default)]
+    #[schema(required)]
     pub old_ready: u32,
 }
 
@@ -136,6 +148,7 @@ pub struct DeploymentList {
     /// Newest first.
     pub items: Vec<Deployment>,
     /// The `before` value for the next page; `null` on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
@@ -147,6 +160,7 @@ pub struct Project {
     /// Its services.
     pub services: Vec<Service>,
     /// The deployment in progress.
+    #[schema(required)]
     pub deployment: Option<Deployment>,
     /// Volumes with the hosts that they are on.
     pub volumes: Vec<Volume>,
@@ -184,16 +198,19 @@ pub struct Service {
     /// `healthy`, `running` (no health check), `degraded` (some replicas are failing), `failed` (all are
     /// failing), `stranded` (no replica's host can report), `updating`, `completed` (exited with 0) or
     /// `stopped`.
+    #[schema(value_type = states::ServiceState)]
     pub state: String,
     /// The image.
     pub image: String,
     /// The number of the release that it runs; `null`: none yet.
+    #[schema(required)]
     pub release: Option<u32>,
     /// Desired number of replicas.
     pub wanted: u32,
     /// Replicas known to be ready. Excludes hosts that are offline or whose engine is not responding.
     pub ready: u32,
     /// What it is waiting for, if not all replicas are ready.
+    #[schema(required)]
     pub waits_for: Option<String>,
     /// Published ports, such as `8080/tcp → 80`.
     pub ports: Vec<String>,
@@ -226,8 +243,10 @@ pub struct Replica {
     /// `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed`,
     /// `replaced` (by a copy on another host) or `stranded`. A replica is stranded if its host is offline, has not
     /// connected since the server started, or has no reachable engine; other fields keep their last known values.
+    #[schema(value_type = states::ReplicaStatus)]
     pub state: String,
-    /// Lifecycle phase: `starting`, `serving`, `draining` or `removing`.
+    /// Lifecycle phase: `preparing`, `starting`, `serving`, `draining` or `removing`.
+    #[schema(value_type = states::ReplicaPhase)]
     pub phase: String,
     /// The host's name.
     pub host: String,
@@ -236,16 +255,20 @@ pub struct Replica {
     /// The number of its release.
     pub release: u32,
     /// Container ID.
+    #[schema(required)]
     pub container: Option<String>,
     /// Its addresses within the project.
     pub addresses: Vec<String>,
     /// Number of restarts by the engine.
     pub restarts: u64,
     /// When it was started, RFC 3339.
+    #[schema(required)]
     pub started_at: Option<String>,
     /// Exit code.
+    #[schema(required)]
     pub exit_code: Option<i64>,
     /// What is wrong with it.
+    #[schema(required)]
     pub reason: Option<String>,
     /// Its last log lines, if it failed.
     pub last_lines: Vec<String>,
@@ -387,6 +410,7 @@ pub struct LogLine {
     /// The host's name.
     pub host: String,
     /// `out` or `err`.
+    #[schema(value_type = states::OutputStream)]
     pub stream: String,
     /// The text, with invalid UTF-8 replaced.
     pub text: String,

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Body of `POST /session`.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -36,6 +38,7 @@ pub struct User {
     /// Username.
     pub name: String,
     /// Role: `viewer`, `operator` or `admin`.
+    #[schema(value_type = states::Role)]
     pub role: String,
 }
 

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// A build, a job run, a backup or a restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -10,34 +12,44 @@ pub struct Task {
     /// Its ID.
     pub id: String,
     /// `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`.
+    #[schema(value_type = states::TaskKind)]
     pub kind: String,
     /// The project's name.
     pub project: String,
     /// The service's name.
     pub service: String,
     /// The name of the job or volume; absent for builds and ad hoc commands.
+    #[schema(required)]
     pub name: Option<String>,
     /// The host's name, once one is chosen.
+    #[schema(required)]
     pub host: Option<String>,
     /// `queued`, `running`, `succeeded`, `failed`, `cancelled`, `timed_out`, `lost` or `skipped`.
+    #[schema(value_type = states::TaskState)]
     pub state: String,
     /// Cancellation was requested, and the host has not confirmed it.
     pub cancelling: bool,
     /// A job's command; absent if it is the service's, and for viewers.
+    #[schema(required)]
     pub command: Option<Vec<String>>,
     /// A job's exit code.
+    #[schema(required)]
     pub exit_code: Option<i64>,
     /// Why it did not succeed.
+    #[schema(required)]
     pub error: Option<String>,
     /// The image that a build pushed, by digest.
+    #[schema(required)]
     pub image: Option<String>,
     /// Who started it.
     pub created_by: String,
     /// When it was created (RFC 3339).
     pub created_at: String,
     /// When it was handed to its host.
+    #[schema(required)]
     pub started_at: Option<String>,
     /// When it ended.
+    #[schema(required)]
     pub finished_at: Option<String>,
 }
 
@@ -48,6 +60,7 @@ pub struct TaskList {
     /// The tasks.
     pub items: Vec<Task>,
     /// The `before` value for the next page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 

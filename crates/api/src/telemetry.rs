@@ -3,12 +3,15 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Response of `GET /agents/{uid}/pipelines` and `GET /configs/{name}/pipelines`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PipelineGraph {
     /// Up to 200 pipelines; empty unless this is a Collector configuration.
     pub pipelines: Vec<Pipeline>,
     /// When the agent last sent its own metrics to the server, RFC 3339; `null` if not in the last 10 minutes.
+    #[schema(required)]
     pub metrics_at: Option<String>,
 }
 
@@ -17,11 +20,13 @@ pub struct PipelineGraph {
 pub struct Pipeline {
     /// Such as `traces/backend`.
     pub name: String,
-    /// `traces`, `metrics`, `logs` or `profiles`.
+    /// Its name up to the slash, such as `traces`, `metrics` or `logs`.
     pub signal: String,
     /// `added`, `removed` or `changed` by the revision.
+    #[schema(value_type = Option<states::ChangeKind>, required)]
     pub change: Option<String>,
     /// As reported by the agent.
+    #[schema(required)]
     pub health: Option<PipelineHealth>,
     /// Receivers, and connectors from other pipelines.
     pub receivers: Vec<PipelineNode>,
@@ -37,12 +42,16 @@ pub struct PipelineNode {
     /// Such as `otlp/backend`.
     pub id: String,
     /// `receiver`, `processor`, `exporter` or `connector`.
+    #[schema(value_type = states::Area)]
     pub kind: String,
     /// `added` to or `removed` from this pipeline by the revision, or `changed` in its settings.
+    #[schema(value_type = Option<states::ChangeKind>, required)]
     pub change: Option<String>,
     /// As reported by the agent.
+    #[schema(required)]
     pub health: Option<PipelineHealth>,
     /// For the pipeline's signal. Pipelines of one signal that share a component share its counts.
+    #[schema(required)]
     pub throughput: Option<Throughput>,
 }
 
@@ -54,6 +63,7 @@ pub struct PipelineHealth {
     /// The agent's own status text.
     pub status: String,
     /// The last error, with secrets masked.
+    #[schema(required)]
     pub error: Option<String>,
 }
 

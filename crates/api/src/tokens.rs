@@ -13,10 +13,13 @@ pub struct Token {
     /// RFC 3339.
     pub created_at: String,
     /// When it stops enrolling new agents; enrolled agents are unaffected. `null`: never.
+    #[schema(required)]
     pub expires_at: Option<String>,
     /// Revocation time; `null` if not revoked.
+    #[schema(required)]
     pub revoked_at: Option<String>,
     /// The last time that an agent was enrolled with it.
+    #[schema(required)]
     pub last_used_at: Option<String>,
     /// How many agents are bound to it.
     pub agents: u64,

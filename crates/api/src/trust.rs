@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Response of `GET /trust` and of every change to the policy, the rules or the client CA.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TrustStatus {
@@ -28,6 +30,7 @@ pub struct TrustPolicy {
     /// New agents with an enrolment token or bootstrap certificate wait for approval too.
     pub require_approval: bool,
     /// What every approved agent is offered: `none`, `certificate` or `token`.
+    #[schema(value_type = states::IssuedCredential)]
     pub issue: String,
     /// Lifetime of issued credentials. They are renewed after two thirds of it.
     pub lifetime_seconds: u64,
@@ -44,6 +47,7 @@ pub struct TrustPolicyChange {
     /// Queue new authenticated agents too.
     pub require_approval: Option<bool>,
     /// `none`, `certificate` or `token`.
+    #[schema(value_type = Option<states::IssuedCredential>)]
     pub issue: Option<String>,
     /// 10 seconds to 366 days.
     pub lifetime_seconds: Option<u64>,
@@ -58,6 +62,7 @@ pub struct ApprovalRule {
     /// 1 to 63 letters, digits, hyphens or underscores.
     pub name: String,
     /// How the agent enrolled: `token`, `bootstrap` or `anonymous`.
+    #[schema(value_type = states::TrustOrigin)]
     pub origin: String,
     /// Matches the attributes that the agent reports. Empty: every agent.
     pub selector: String,
@@ -84,26 +89,35 @@ pub struct AgentTrust {
     /// The agent.
     pub instance_uid: String,
     /// `service.name`.
+    #[schema(required)]
     pub name: Option<String>,
     /// `host.name`.
+    #[schema(required)]
     pub host: Option<String>,
     /// The address of its last connection.
+    #[schema(required)]
     pub address: Option<String>,
     /// Whether it is connected.
     pub connected: bool,
     /// `pending`, `approved`, `rejected` or `revoked`.
+    #[schema(value_type = states::TrustState)]
     pub state: String,
     /// How it enrolled: `token`, `bootstrap` or `anonymous`.
+    #[schema(value_type = states::TrustOrigin)]
     pub origin: String,
     /// When the state last changed, RFC 3339.
     pub since: String,
     /// The user or rule that decided.
+    #[schema(required)]
     pub decided_by: Option<String>,
     /// SHA-256 of the public key of a CSR that waits for approval.
+    #[schema(required)]
     pub csr_fingerprint: Option<String>,
     /// The credential in use.
+    #[schema(required)]
     pub credential: Option<AgentCredential>,
     /// A newer credential that the agent has not used yet.
+    #[schema(required)]
     pub offered: Option<AgentCredential>,
 }
 
@@ -111,12 +125,15 @@ pub struct AgentTrust {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentCredential {
     /// `certificate` or `token`.
+    #[schema(value_type = states::CredentialKind)]
     pub kind: String,
     /// SHA-256 of the certificate (DER) or token.
     pub fingerprint: String,
     /// The id of the client CA.
+    #[schema(required)]
     pub authority: Option<String>,
     /// The certificate, PEM.
+    #[schema(required)]
     pub certificate: Option<String>,
     /// RFC 3339.
     pub issued_at: String,
@@ -132,6 +149,7 @@ pub struct AgentTrustPage {
     /// Ordered by instance_uid.
     pub items: Vec<AgentTrust>,
     /// The `cursor` of the next page.
+    #[schema(required)]
     pub next_cursor: Option<String>,
 }
 
@@ -140,6 +158,7 @@ pub struct AgentTrustPage {
 #[serde(deny_unknown_fields)]
 pub struct TrustDecision {
     /// `approve`, `reject`, `revoke`, `reset` or `rotate`.
+    #[schema(value_type = states::TrustAction)]
     pub action: String,
     /// These agents, by instance_uid. Excludes `selector`.
     pub agents: Option<Vec<String>>,

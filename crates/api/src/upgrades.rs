@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// An agent binary that was uploaded with `PUT /agent-binaries/{sha256}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -40,6 +42,7 @@ pub struct HostUpgrade {
     /// Its number; 0 in a dry run.
     pub id: u64,
     /// `running`, `done`, `failed` or `cancelled`.
+    #[schema(value_type = states::UpgradeState)]
     pub state: String,
     /// The binaries.
     pub binaries: Vec<AgentBinary>,
@@ -50,6 +53,7 @@ pub struct HostUpgrade {
     /// When it started (RFC 3339).
     pub created_at: String,
     /// When it ended (RFC 3339).
+    #[schema(required)]
     pub finished_at: Option<String>,
 }
 
@@ -62,14 +66,18 @@ pub struct UpgradedHost {
     /// The host's name.
     pub name: String,
     /// `pending`, `downloading`, `restarting`, `upgraded`, `unchanged`, `skipped`, `failed` or `rolled_back`.
+    #[schema(value_type = states::HostUpgradeState)]
     pub state: String,
     /// Its wave, from 1, once it has started.
+    #[schema(required)]
     pub wave: Option<u32>,
     /// The agent's version when the upgrade started.
     pub from_version: String,
     /// The version of the new binary, once the host has verified it.
+    #[schema(required)]
     pub to_version: Option<String>,
     /// Why it was skipped, failed or rolled back.
+    #[schema(required)]
     pub reason: Option<String>,
 }
 

@@ -88,6 +88,7 @@ pub struct DeployPlan {
     pub project: String,
     /// Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these.
     #[serde(default)]
+    #[schema(required)]
     pub destructive: Vec<String>,
     /// Each service, by name.
     pub services: Vec<PlannedService>,

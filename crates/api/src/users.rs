@@ -3,12 +3,15 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// A user account.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Account {
     /// The name to sign in with.
     pub name: String,
     /// `viewer`, `operator` or `admin`.
+    #[schema(value_type = states::Role)]
     pub role: String,
     /// RFC 3339.
     pub created_at: String,
@@ -53,6 +56,7 @@ pub struct NewAccount {
     /// `[a-z0-9][a-z0-9._@-]{0,62}`.
     pub name: String,
     /// `viewer`, `operator` or `admin`.
+    #[schema(value_type = states::Role)]
     pub role: String,
     /// At least 12 characters; generated if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +69,7 @@ pub struct NewAccount {
 pub struct AccountChange {
     /// `viewer`, `operator` or `admin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::Role>)]
     pub role: Option<String>,
     /// Whether the account is disabled. Disabling it revokes its sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]

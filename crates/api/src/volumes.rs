@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// The built-in target: a directory on the server's disk.
 pub const SERVER_TARGET: &str = "server";
 
@@ -29,16 +31,20 @@ pub struct HostVolume {
     /// Whether that host is connected.
     pub host_online: bool,
     /// `in_use`, `unused`, `restoring`, `replaced` (by a restore) or `deleting`.
+    #[schema(value_type = states::VolumeState)]
     pub state: String,
     /// The services that mount it.
     pub services: Vec<String>,
     /// When it was created, RFC 3339.
     pub created_at: String,
     /// Its backup schedule.
+    #[schema(required)]
     pub schedule: Option<BackupSchedule>,
     /// Its most recent backup, in any state.
+    #[schema(required)]
     pub last_backup: Option<Backup>,
     /// When its most recent successful backup started, RFC 3339.
+    #[schema(required)]
     pub last_success_at: Option<String>,
 }
 
@@ -115,8 +121,10 @@ pub struct Backup {
     pub host: String,
     /// `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
     /// `verifying` (a scan found or doubts its file); `missing` (its file is gone).
+    #[schema(value_type = states::BackupState)]
     pub state: String,
     /// Why it failed, or why the last upload or deletion did.
+    #[schema(required)]
     pub error: Option<String>,
     /// The consistency mode.
     pub mode: BackupMode,
@@ -125,12 +133,15 @@ pub struct Backup {
     /// The file's `s3://` URL, or its path on the server.
     pub location: String,
     /// Size of the encrypted file.
+    #[schema(required)]
     pub size_bytes: Option<u64>,
     /// SHA-256 of the encrypted file, in hexadecimal.
+    #[schema(required)]
     pub sha256: Option<String>,
     /// Whether it can be restored.
     pub restorable: bool,
     /// The command that loads a dump.
+    #[schema(required)]
     pub restore_command: Option<String>,
     /// Whether a schedule started it. Retention applies only to those.
     pub scheduled: bool,
@@ -139,6 +150,7 @@ pub struct Backup {
     /// When it started, RFC 3339.
     pub created_at: String,
     /// When it was verified or failed, RFC 3339.
+    #[schema(required)]
     pub finished_at: Option<String>,
 }
 
@@ -187,6 +199,7 @@ pub struct BackupSchedule {
     /// How and where.
     pub options: BackupOptions,
     /// When the next backup starts, RFC 3339.
+    #[schema(required)]
     pub next_at: Option<String>,
 }
 
@@ -231,14 +244,17 @@ pub struct Restore {
     /// The host of the new volumes.
     pub host: String,
     /// `planned` (dry run), `copying`, `starting`, `loading` (a dump), `succeeded` or `failed`.
+    #[schema(value_type = states::RestoreState)]
     pub state: String,
     /// Why it failed.
+    #[schema(required)]
     pub error: Option<String>,
     /// Who started it.
     pub created_by: String,
     /// When it started, RFC 3339.
     pub created_at: String,
     /// When it ended, RFC 3339.
+    #[schema(required)]
     pub finished_at: Option<String>,
 }
 
@@ -257,10 +273,13 @@ pub struct BackupTarget {
     /// `s3://BUCKET/PREFIX`, or a directory on the server.
     pub location: String,
     /// The S3 endpoint, unless it is AWS.
+    #[schema(required)]
     pub endpoint: Option<String>,
     /// The S3 region.
+    #[schema(required)]
     pub region: Option<String>,
     /// The access key's ID.
+    #[schema(required)]
     pub access_key_id: Option<String>,
 }
 

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// A webhook. Its URL may hold a credential, so only the origin is shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Webhook {
@@ -17,6 +19,7 @@ pub struct Webhook {
     /// When (RFC 3339).
     pub created_at: String,
     /// The latest delivery.
+    #[schema(required)]
     pub last_delivery: Option<WebhookDelivery>,
 }
 
@@ -73,18 +76,23 @@ pub struct WebhookDelivery {
     /// What happened.
     pub text: String,
     /// `pending`, `delivered` or `failed`.
+    #[schema(value_type = states::DeliveryState)]
     pub state: String,
     /// When the event happened (RFC 3339).
     pub created_at: String,
     /// Attempts so far.
     pub attempts: u32,
     /// The last attempt (RFC 3339).
+    #[schema(required)]
     pub attempted_at: Option<String>,
     /// The next attempt (RFC 3339).
+    #[schema(required)]
     pub next_attempt_at: Option<String>,
     /// The HTTP status of the last attempt.
+    #[schema(required)]
     pub status: Option<u16>,
     /// Why the last attempt failed.
+    #[schema(required)]
     pub error: Option<String>,
 }
 

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use model::restart::REQUESTED;
+use model::states::RestartState;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::AgentCapabilities::AcceptsRestartCommand;
 use opamp_server::Server;
@@ -38,9 +39,9 @@ async fn begin(
         .map(|(Uid(uid), state)| (uid, state))
         .collect();
     let state = |uid| match known.get(uid) {
-        None => "offline",
-        Some(Readiness::Unapproved) => "unapproved",
-        Some(Readiness::Unsupported) => "unsupported",
+        None => RestartState::Offline.as_str(),
+        Some(Readiness::Unapproved) => RestartState::Unapproved.as_str(),
+        Some(Readiness::Unsupported) => RestartState::Unsupported.as_str(),
         Some(Readiness::Ready) => REQUESTED,
     };
     let states: Vec<_> = uids.iter().map(|Uid(uid)| (*uid, state(uid))).collect();

@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use model::Role;
 use model::hosting::{Task, TaskKind};
 use model::service::job::{DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS};
+use model::states::CatchUp;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -52,7 +53,7 @@ async fn list(
                 (job.pre_deploy, job.schedule) = (spec.pre_deploy, spec.schedule.clone());
                 job.timezone = spec.timezone.as_deref().unwrap_or("UTC").to_owned();
                 job.overlap = spec.overlap.as_str().to_owned();
-                job.catch_up = if spec.catch_up { "latest" } else { "none" }.to_owned();
+                job.catch_up = if spec.catch_up { CatchUp::Latest } else { CatchUp::None }.into();
                 job.next_run_at = spec.cron().and_then(|it| it.next(clock::now())).map(clock::rfc3339);
                 let filter = TaskFilter {
                     kinds: TaskKind::JOBS.to_vec(),

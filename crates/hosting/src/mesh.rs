@@ -9,6 +9,7 @@ use api::mesh::{Mesh, MeshHost, MeshLink, MeshNetwork, MeshSettings};
 use host_proto::id::HostId;
 use host_proto::mesh::{LinkState, LinkStatus, MIN_MTU, MeshStatus, PORT};
 use model::hosting as stored;
+use model::states::{MeshHostState, MeshLinkState};
 use scheduler::mesh::Topology;
 use store::StoreError;
 
@@ -45,12 +46,12 @@ fn host_health(
     let mut status = metrics.and_then(|it| it.mesh).unwrap_or_default();
     let state =
         if !live.online {
-            "offline"
+            MeshHostState::Offline
         } else if host.facts.wg.is_none() {
             status.problems.push("the agent is too old for the mesh; upgrade it".to_owned());
-            "unsupported"
+            MeshHostState::Unsupported
         } else if members.keys().all(|it| **it == host.id) {
-            "standalone"
+            MeshHostState::Standalone
         } else {
             status
                 .problems
@@ -75,7 +76,7 @@ fn host_health(
         name: host.name.clone(),
         address: host.mesh_ip.to_string(),
         public_key: host.wg_public_key.clone(),
-        state: state.to_owned(),
+        state: state.into(),
         backend: status.backend,
         problems: status.problems,
         settings: settings_json(stored.settings),
@@ -85,7 +86,7 @@ fn host_health(
 }
 
 /// Links to offline peers do not count against a host.
-fn summary(host: &HostId, status: &MeshStatus, members: &Members<'_>) -> &'static str {
+fn summary(host: &HostId, status: &MeshStatus, members: &Members<'_>) -> MeshHostState {
     let reported: BTreeMap<_, _> = status.links.iter().map(|it| (&it.host_id, it.state)).collect();
     let peers = members.iter().filter(|(id, it)| **id != host && it.online);
     let states: Vec<_> =
@@ -94,28 +95,28 @@ fn summary(host: &HostId, status: &MeshStatus, members: &Members<'_>) -> &'stati
     if (has_problems && status.backend.is_none())
         || (any_down && states.iter().all(|it| *it == LinkState::Down))
     {
-        "failed"
+        MeshHostState::Failed
     } else if has_problems || any_down || states.contains(&LinkState::Degraded) {
-        "degraded"
+        MeshHostState::Degraded
     } else if states.contains(&LinkState::Connecting) {
-        "connecting"
+        MeshHostState::Connecting
     } else {
-        "healthy"
+        MeshHostState::Healthy
     }
 }
 
 fn link(status: &LinkStatus, peer: &Member<'_>) -> MeshLink {
     let name = peer.name;
     let (state, problem) = match status.state {
-        LinkState::Up => ("up", None),
-        LinkState::Connecting => ("connecting", None),
+        LinkState::Up => (MeshLinkState::Up, None),
+        LinkState::Connecting => (MeshLinkState::Connecting, None),
         LinkState::Degraded => (
-            "degraded",
+            MeshLinkState::Degraded,
             Some(format!("large packets to {name} are lost; try `muster mesh set {name} --mtu {MIN_MTU}`")),
         ),
-        LinkState::Down if !peer.online => ("down", Some(format!("{name} is offline"))),
+        LinkState::Down if !peer.online => (MeshLinkState::Down, Some(format!("{name} is offline"))),
         LinkState::Down => (
-            "down",
+            MeshLinkState::Down,
             Some(format!(
                 "no reply from {name}; allow UDP port {PORT} between the hosts. If both are behind NAT, forward the port \
              and run `muster mesh set {name} --endpoint IP:PORT`"
@@ -125,7 +126,7 @@ fn link(status: &LinkStatus, peer: &Member<'_>) -> MeshLink {
     MeshLink {
         peer_id: status.host_id.to_string(),
         peer: name.to_owned(),
-        state: state.to_owned(),
+        state: state.into(),
         endpoint: status.endpoint.map(|it| it.to_string()),
         rtt_ms: status.rtt_us.map(|it| f64::from(it) / 1000.0),
         rx_bytes: status.rx_bytes,

@@ -78,7 +78,7 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
     let ended = waves::step(&mut upgrade.plan, upgrade.cancelled, now, reach);
     if ended || upgrade.plan != before {
         let end = ended.then(|| {
-            let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled) });
+            let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled).as_str() });
             AuditEntry::of_system(now, "host-upgrade.end", format!("host-upgrade/{}", upgrade.id))
                 .with(None, Some(detail))
         });

@@ -46,48 +46,23 @@ impl fmt::Display for AssignmentId {
 /// How many percent of the agents a batch has when nobody says otherwise.
 pub const DEFAULT_BATCH_PERCENT: u8 = 10;
 
-/// Where an assignment stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum AssignmentState {
-    /// A rollout is under way.
-    Rolling,
-    /// A rollout waits for an operator.
-    Paused,
-    /// Every agent gets the settled revision.
-    Done,
-    /// A rollout was given up: who has the new revision keeps it, nobody else gets it.
-    Aborted,
-    /// The assignment is being taken away: agents are offered the empty configuration.
-    Clearing,
-    /// A gate failed, and the released agents are returning to their previous revisions.
-    RollingBack,
-    /// They have. Nobody else gets the target.
-    RolledBack,
-}
-
-impl AssignmentState {
-    /// All of them.
-    pub const ALL: [Self; 7] = [
-        Self::Rolling,
-        Self::Paused,
-        Self::Done,
-        Self::Aborted,
-        Self::Clearing,
-        Self::RollingBack,
-        Self::RolledBack,
-    ];
-
-    /// The word in API, CLI and database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Rolling => "rolling",
-            Self::Paused => "paused",
-            Self::Done => "done",
-            Self::Aborted => "aborted",
-            Self::Clearing => "clearing",
-            Self::RollingBack => "rolling back",
-            Self::RolledBack => "rolled back",
-        }
+states! {
+    /// Where an assignment stands.
+    pub enum AssignmentState {
+        /// A rollout is under way.
+        Rolling = "rolling",
+        /// A rollout waits for an operator.
+        Paused = "paused",
+        /// Every agent gets the settled revision.
+        Done = "done",
+        /// A rollout was given up: who has the new revision keeps it, nobody else gets it.
+        Aborted = "aborted",
+        /// The assignment is being taken away: agents are offered the empty configuration.
+        Clearing = "clearing",
+        /// A gate failed, and the released agents are returning to their previous revisions.
+        RollingBack = "rolling back",
+        /// They have. Nobody else gets the target.
+        RolledBack = "rolled back",
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::fmt::{self, Write as _};
 
+use crate::states::AttributeType;
 use bytes::Bytes;
 use opamp_proto::wire::{self, any_value::Value};
 
@@ -62,15 +63,16 @@ impl AttributeValue {
     /// The name of the type: `string`, `bool`, `int`, `double`, `bytes`, `array`, `map` or `empty`.
     pub const fn type_name(&self) -> &'static str {
         match self {
-            Self::Empty => "empty",
-            Self::String(_) => "string",
-            Self::Bool(_) => "bool",
-            Self::Int(_) => "int",
-            Self::Double(_) => "double",
-            Self::Bytes(_) => "bytes",
-            Self::Array(_) => "array",
-            Self::Map(_) => "map",
+            Self::Empty => AttributeType::Empty,
+            Self::String(_) => AttributeType::String,
+            Self::Bool(_) => AttributeType::Bool,
+            Self::Int(_) => AttributeType::Int,
+            Self::Double(_) => AttributeType::Double,
+            Self::Bytes(_) => AttributeType::Bytes,
+            Self::Array(_) => AttributeType::Array,
+            Self::Map(_) => AttributeType::Map,
         }
+        .as_str()
     }
 
     /// The text of a string.

@@ -7,22 +7,13 @@ pub mod yaml;
 
 use std::fmt;
 
-/// How bad a problem is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
-    /// The configuration is not accepted.
-    Error,
-    /// It is accepted, and somebody should look.
-    Warning,
-}
-
-impl Severity {
-    /// The word in the API, the console and the command line.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Error => "error",
-            Self::Warning => "warning",
-        }
+states! {
+    /// How bad a problem is.
+    pub enum Severity {
+        /// The configuration is not accepted.
+        Error = "error",
+        /// It is accepted, and somebody should look.
+        Warning = "warning",
     }
 }
 

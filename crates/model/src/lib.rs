@@ -6,6 +6,9 @@
 //! [`replacement`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
 //! [`epoch`].
 
+#[macro_use]
+pub mod states;
+
 pub mod agent;
 pub mod api_token;
 pub mod assignment;

@@ -4,17 +4,18 @@ use std::fmt;
 
 use opamp_proto::wire::{self, RemoteConfigStatuses};
 
-/// How far the agent is with it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum RemoteConfigStatus {
-    /// Nothing is said, or a value newer than this version.
-    Unset,
-    /// It runs with it.
-    Applied,
-    /// It is at it.
-    Applying,
-    /// It could not.
-    Failed,
+states! {
+    /// How far the agent is with it.
+    pub enum RemoteConfigStatus {
+        /// Nothing is said, or a value newer than this version.
+        Unset = "unset",
+        /// It runs with it.
+        Applied = "applied",
+        /// It is at it.
+        Applying = "applying",
+        /// It could not.
+        Failed = "failed",
+    }
 }
 
 impl RemoteConfigStatus {
@@ -25,16 +26,6 @@ impl RemoteConfigStatus {
             Ok(RemoteConfigStatuses::Applying) => Self::Applying,
             Ok(RemoteConfigStatuses::Failed) => Self::Failed,
             Ok(RemoteConfigStatuses::Unset) | Err(_) => Self::Unset,
-        }
-    }
-
-    /// The word in the API: `unset`, `applied`, `applying` or `failed`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unset => "unset",
-            Self::Applied => "applied",
-            Self::Applying => "applying",
-            Self::Failed => "failed",
         }
     }
 }

@@ -1,7 +1,9 @@
 //! The outcome of a restart command. OpAMP has no reply to a command, so it is inferred from later reports.
 
+use crate::states::RestartState;
+
 /// The state of an agent that has no outcome yet.
-pub const REQUESTED: &str = "requested";
+pub const REQUESTED: &str = RestartState::Requested.as_str();
 
 /// What is known of an agent since the command was queued.
 #[derive(Debug, Clone, Copy, Default)]
@@ -22,12 +24,12 @@ impl Observation {
     /// The final state, once there is one. An unhealthy agent has until the timeout to recover.
     pub const fn outcome(self) -> Option<&'static str> {
         if self.unhealthy {
-            return if self.overdue { Some("unhealthy") } else { None };
+            return if self.overdue { Some(RestartState::Unhealthy.as_str()) } else { None };
         }
         match (self.started_before, self.started) {
-            (0, 0) if self.reconnected => Some("reconnected"),
-            (before, now @ 1..) if before != now => Some("restarted"),
-            _ if self.overdue => Some("timed out"),
+            (0, 0) if self.reconnected => Some(RestartState::Reconnected.as_str()),
+            (before, now @ 1..) if before != now => Some(RestartState::Restarted.as_str()),
+            _ if self.overdue => Some(RestartState::TimedOut.as_str()),
             _ => None,
         }
     }

@@ -5,28 +5,15 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// How an agent is connected, as operators read it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum ConnectionState {
-    /// A WebSocket is open, or a poller comes when it should.
-    Connected,
-    /// Still connected as far as the server knows, but overdue: see [`Liveness::silent_after`].
-    Silent,
-    /// It said so, its connection ended, or its server did.
-    Disconnected,
-}
-
-impl ConnectionState {
-    /// Every state.
-    pub const ALL: [Self; 3] = [Self::Connected, Self::Silent, Self::Disconnected];
-
-    /// The word in the API, the console and the command line.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Connected => "connected",
-            Self::Silent => "silent",
-            Self::Disconnected => "disconnected",
-        }
+states! {
+    /// How an agent is connected, as operators read it.
+    pub enum ConnectionState {
+        /// A WebSocket is open, or a poller comes when it should.
+        Connected = "connected",
+        /// Still connected as far as the server knows, but overdue: see [`Liveness::silent_after`].
+        Silent = "silent",
+        /// It said so, its connection ended, or its server did.
+        Disconnected = "disconnected",
     }
 }
 
@@ -52,22 +39,14 @@ impl FromStr for ConnectionState {
     }
 }
 
-/// What an agent speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub enum Transport {
-    /// A WebSocket.
-    WebSocket,
-    /// Plain HTTP: the agent polls.
-    Http,
-}
-
-impl Transport {
-    /// The word in the API: `websocket` or `http`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::WebSocket => "websocket",
-            Self::Http => "http",
-        }
+states! {
+    /// What an agent speaks.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    pub enum Transport {
+        /// A WebSocket.
+        WebSocket = "websocket",
+        /// Plain HTTP: the agent polls.
+        Http = "http",
     }
 }
 

@@ -115,19 +115,20 @@ pub enum Denied {
     QueueFull,
 }
 
-/// An operator's decision about an agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// Approve the agent and its CSR.
-    Approve,
-    /// Refuse a pending agent, or only the CSR of an approved one.
-    Reject,
-    /// Refuse the agent whatever it presents.
-    Revoke,
-    /// Discard its credentials and return it to the approval queue.
-    Reset,
-    /// Replace its credential.
-    Rotate,
+states! {
+    /// An operator's decision about an agent.
+    pub enum Action {
+        /// Approve the agent and its CSR.
+        Approve = "approve",
+        /// Refuse a pending agent, or only the CSR of an approved one.
+        Reject = "reject",
+        /// Refuse the agent whatever it presents.
+        Revoke = "revoke",
+        /// Discard its credentials and return it to the approval queue.
+        Reset = "reset",
+        /// Replace its credential.
+        Rotate = "rotate",
+    }
 }
 
 /// A credential to issue.

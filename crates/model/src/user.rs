@@ -10,28 +10,15 @@ use crate::time::UnixMillis;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct UserId(pub i64);
 
-/// What a user or an API token may do. Each role may do what those before it may.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Role {
-    /// Look.
-    Viewer,
-    /// Change what agents get: configurations, assignments, labels, views, enrolment tokens.
-    Operator,
-    /// Everything: users, the API tokens of others, the audit trail's export.
-    Admin,
-}
-
-impl Role {
-    /// All of them, the least first.
-    pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
-
-    /// The word in the API and the database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Viewer => "viewer",
-            Self::Operator => "operator",
-            Self::Admin => "admin",
-        }
+states! {
+    /// What a user or an API token may do. Each role may do what those before it may.
+    pub enum Role {
+        /// Look.
+        Viewer = "viewer",
+        /// Change what agents get: configurations, assignments, labels, views, enrolment tokens.
+        Operator = "operator",
+        /// Everything: users, the API tokens of others, the audit trail's export.
+        Admin = "admin",
     }
 }
 

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub use model::states::OutageStage as Stage;
+
 use host_proto::Moment;
 use host_proto::id::HostId;
 
@@ -22,31 +24,6 @@ pub struct Timers {
 impl Default for Timers {
     fn default() -> Self {
         Self { offline_after: Duration::from_secs(60), failover_after: Duration::from_secs(120) }
-    }
-}
-
-/// The stage of an unresponsive host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
-    /// It may be back in a moment.
-    Silent,
-    /// Many hosts are silent, so nothing is concluded from it.
-    Held,
-    /// Its replicas are out of routes and DNS.
-    Offline,
-    /// Its stateless replicas are also started elsewhere.
-    FailedOver,
-}
-
-impl Stage {
-    /// The name in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Silent => "silent",
-            Self::Held => "held",
-            Self::Offline => "offline",
-            Self::FailedOver => "failed_over",
-        }
     }
 }
 

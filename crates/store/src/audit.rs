@@ -2,6 +2,7 @@
 //! it tells of, so neither is ever there without the other. Rows are only added.
 
 use model::UnixMillis;
+pub use model::states::ActorKind;
 use rusqlite::types::Value as Sql;
 use serde_json::Value;
 
@@ -10,28 +11,6 @@ use crate::sql::{Row, params_from_iter};
 use crate::store::Store;
 use crate::value;
 use crate::writer::Db;
-
-/// What kind of actor changed something.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum ActorKind {
-    /// A person.
-    User,
-    /// A program with an API token.
-    Token,
-    /// The server itself, or whoever has its machine.
-    System,
-}
-
-impl ActorKind {
-    /// The word in the API and the database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::User => "user",
-            Self::Token => "token",
-            Self::System => "system",
-        }
-    }
-}
 
 /// Who changed something.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -150,8 +150,8 @@ fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreErro
     let mut credentials = conn.prepare_cached(SELECT_CREDENTIALS)?;
     Ok(Some(Record {
         uid,
-        approval: Approval::parse(&row.get::<_, String>(0)?).ok_or(StoreError::Corrupt("approval"))?,
-        origin: Origin::parse(&row.get::<_, String>(1)?).ok_or(StoreError::Corrupt("origin"))?,
+        approval: Approval::of(&row.get::<_, String>(0)?).ok_or(StoreError::Corrupt("approval"))?,
+        origin: Origin::of(&row.get::<_, String>(1)?).ok_or(StoreError::Corrupt("origin"))?,
         since: value::millis(&row, 2)?,
         decided_by: row.get(3)?,
         predecessor: value::optional_uid(row.get(4)?)?,

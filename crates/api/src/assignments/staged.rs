@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// How a rollout proceeds. In a request, omitted fields keep the assignment's value or the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -22,12 +24,14 @@ pub struct RolloutStrategy {
     pub canary: Option<String>,
     /// After which stages an operator must approve: `none` (default), `first` or `every`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::StageApproval>)]
     pub approval: Option<String>,
     /// How many agents may fail: a count such as `2`, or a share of the released agents such as `5%`. Default: `0`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure_budget: Option<String>,
     /// `pause` (default) or `rollback`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::OnFailure>)]
     pub on_failure: Option<String>,
     /// Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -133,8 +137,10 @@ pub struct RolloutStage {
     /// How many stages were released.
     pub number: u32,
     /// While `rolling`: `applying`, `soaking`, `verifying` (a gate lacks evidence) or `awaiting approval`.
+    #[schema(value_type = Option<states::StagePhase>, required)]
     pub phase: Option<String>,
     /// While `soaking`, when that ends at the earliest, RFC 3339.
+    #[schema(required)]
     pub soak_ends_at: Option<String>,
     /// Agents that failed a gate and count against the failure budget.
     pub failures: u64,
@@ -164,6 +170,7 @@ pub struct RolloutPoint {
     /// RFC 3339 timestamp.
     pub at: String,
     /// The assignment's state.
+    #[schema(value_type = states::AssignmentState)]
     pub state: String,
     /// How many stages were released.
     pub stage: u32,
@@ -176,7 +183,9 @@ pub struct RolloutPoint {
     /// Of those, how many are back on their previous revision.
     pub reverted: u64,
     /// Mean items sent per second by a released agent; `null` without own metrics.
+    #[schema(required)]
     pub updated_sent_per_second: Option<f64>,
     /// The same for the assignment's other agents.
+    #[schema(required)]
     pub others_sent_per_second: Option<f64>,
 }

@@ -14,10 +14,7 @@ fn the_copy_in_the_documentation_is_what_the_router_serves() {
         std::fs::write(COPY, &made).unwrap();
     }
     let copy = std::fs::read_to_string(COPY).unwrap_or_default();
-    assert!(
-        copy == made,
-        "docs/api/openapi.json is stale, run: {WRITE}=1 cargo nextest run -p control-plane openapi"
-    );
+    assert!(copy == made, "docs/api/openapi.json is stale, run `npm run api` in console/");
 }
 
 #[test]
@@ -41,4 +38,25 @@ fn every_operation_has_a_name_of_its_own_a_tag_and_a_summary() {
             assert!(operation.summary.is_some() && operation.tags.is_some(), "{name} of {path}");
         }
     }
+}
+
+#[test]
+fn no_state_is_published_as_free_text() {
+    fn find(value: &serde_json::Value, at: &str, found: &mut Vec<String>) {
+        for name in ["state", "phase", "mode", "role", "outcome"] {
+            let field = &value["properties"][name];
+            if field["type"].to_string().contains("string") && field["enum"].is_null() {
+                found.push(format!("{at}.{name}"));
+            }
+        }
+        for part in ["allOf", "oneOf"].into_iter().filter_map(|key| value[key].as_array()).flatten() {
+            find(part, at, found);
+        }
+    }
+    let mut found = Vec::new();
+    for (name, schema) in document().components.unwrap().schemas {
+        find(&serde_json::json!(schema), &name, &mut found);
+    }
+    // A saved view holds a filter of the agent list, not the state of anything.
+    assert_eq!(found, ["ViewQuery.state"], "give each a `value_type` from crates/api/src/states.rs");
 }

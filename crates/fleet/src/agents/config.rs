@@ -6,6 +6,7 @@ use agent_config::redact::redact_file;
 use agent_config::secret::Scrubber;
 use api::agents::{AgentConfig, ConfigFile, Drift, Offered};
 use bytes::Bytes;
+use model::states::Encoding;
 use model::{ConfigState, Place};
 use opamp_proto::InstanceUid;
 use store::{RevisionRow, StoredFile};
@@ -73,7 +74,7 @@ fn masked(file: &agent_config::ConfigFile) -> ConfigFile {
         content_type: file.content_type.clone(),
         redacted: masked.masked > 0,
         body: masked.text,
-        encoding: "utf8".to_owned(),
+        encoding: Encoding::Utf8.into(),
     }
 }
 

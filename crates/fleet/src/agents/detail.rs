@@ -9,6 +9,7 @@ use api::agents::{
     RemoteConfigStatus,
 };
 use bytes::Bytes;
+use model::states::Encoding;
 use model::{AgentParts, AttributeValue, Attributes, HealthTree, RemoteConfigState};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message};
@@ -127,16 +128,16 @@ pub(super) fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFi
     let (body, redacted, encoding) = match std::str::from_utf8(&body) {
         Ok(text) => {
             let masked = redact_file(&content_type, text);
-            (masked.text, masked.masked > 0, "utf8")
+            (masked.text, masked.masked > 0, Encoding::Utf8)
         }
         // A text in another encoding has secrets too. What has none that is found is shown as it is.
         // Without its zero bytes, UTF-16 reads as ASCII.
         Err(_) => match redact_file(&content_type, &String::from_utf8_lossy(&body).replace('\0', "")) {
-            masked if masked.masked > 0 => (masked.text, true, "utf8"),
-            _ => (AttributeValue::Bytes(body).to_string(), false, "base64"),
+            masked if masked.masked > 0 => (masked.text, true, Encoding::Utf8),
+            _ => (AttributeValue::Bytes(body).to_string(), false, Encoding::Base64),
         },
     };
-    ConfigFile { name, content_type, body, redacted, encoding: encoding.to_owned() }
+    ConfigFile { name, content_type, body, redacted, encoding: encoding.into() }
 }
 
 pub(super) fn components(available: wire::AvailableComponents) -> Components {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use agent_config::secret::Scrubber;
 use api::history::{AgentMessage, Messages};
 use bytes::Bytes;
+use model::states::MessageDirection;
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use opamp_server::Direction;
@@ -28,12 +29,12 @@ pub(crate) fn messages(look: Look, scrubber: &Scrubber) -> Messages {
 fn message(passed: Passed, scrubber: &Scrubber) -> AgentMessage {
     let Passed { at, direction, size, bytes } = passed;
     let (word, body) = match direction {
-        Direction::FromAgent => ("from agent", bytes.map(|bytes| from_agent(bytes, scrubber))),
-        Direction::ToAgent => ("to agent", bytes.map(|bytes| to_agent(bytes, scrubber))),
+        Direction::FromAgent => (MessageDirection::FromAgent, bytes.map(|bytes| from_agent(bytes, scrubber))),
+        Direction::ToAgent => (MessageDirection::ToAgent, bytes.map(|bytes| to_agent(bytes, scrubber))),
     };
     AgentMessage {
         at: rfc3339(at),
-        direction: word.to_owned(),
+        direction: word.into(),
         size: u64::try_from(size).unwrap_or(u64::MAX),
         body,
     }

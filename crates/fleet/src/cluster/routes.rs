@@ -3,6 +3,7 @@
 use api::cluster::{Cluster, ClusterServer};
 use axum::Json;
 use axum::extract::State;
+use model::states::Database;
 use server_base::clock::rfc3339;
 use server_base::cluster::Member;
 use server_base::http::caller::Caller;
@@ -32,6 +33,6 @@ async fn show(State(context): State<Context>, _: Caller) -> Json<Cluster> {
         started_at: rfc3339(started_at),
         connected_agents: counts.iter().find(|(of, _)| *of == epoch).map(|(_, count)| *count),
     };
-    let database = if cluster.is_shared() { "postgresql" } else { "sqlite" }.to_owned();
+    let database = if cluster.is_shared() { Database::Postgresql } else { Database::Sqlite }.into();
     Json(Cluster { database, servers: cluster.members().into_iter().enumerate().map(server).collect() })
 }

@@ -2,6 +2,7 @@
 //! operator revokes one.
 
 use api::connections::{RotatedToken, TokenRotation};
+use model::states::RotationState;
 use model::{CredentialId, EnrolmentToken};
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
@@ -52,11 +53,11 @@ pub(super) async fn list(context: &Context) -> Result<Vec<TokenRotation>, StoreE
         old_token: one.old.to_string(),
         new_token: one.new.to_string(),
         state: match (one.sealed, one.cancelled) {
-            (Some(_), _) => "rotating",
-            (None, true) => "cancelled",
-            (None, false) => "done",
+            (Some(_), _) => RotationState::Rotating,
+            (None, true) => RotationState::Cancelled,
+            (None, false) => RotationState::Done,
         }
-        .to_owned(),
+        .into(),
         label: one.label,
         started_at: rfc3339(one.started_at),
         moved: one.moved,

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::Role;
+use model::states::CustomMessageDirection;
 use opamp_proto::server::SendError;
 use opamp_proto::wire;
 use opamp_server::Direction;
@@ -110,6 +111,11 @@ fn shown(context: &Context, logged: Logged) -> CustomMessage {
         }
         BASE64_STANDARD.encode(masked)
     });
-    let direction = if direction == Direction::ToAgent { "to_agent" } else { "from_agent" }.to_owned();
+    let direction = if direction == Direction::ToAgent {
+        CustomMessageDirection::ToAgent
+    } else {
+        CustomMessageDirection::FromAgent
+    }
+    .into();
     CustomMessage { sequence, at: rfc3339(at), direction, capability, kind, content, size: size as u64 }
 }

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::Role;
+use model::states::PackageType;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -148,7 +149,7 @@ fn packages(plan: &Plan) -> impl Iterator<Item = Package> {
         let first = &builds[0].row;
         Package {
             name: first.file.name.clone(),
-            r#type: if first.file.addon { "addon" } else { "top-level" }.to_owned(),
+            r#type: if first.file.addon { PackageType::Addon } else { PackageType::TopLevel }.into(),
             assignments: plan.assignments().iter().filter(|one| one.config == first.package).count() as u64,
             versions: builds.chunk_by(|a, b| a.row.revision == b.row.revision).map(version).collect(),
         }

@@ -8,6 +8,7 @@ use host_proto::maintenance::{FEATURE, Maintenance};
 use host_proto::message::ToAgent;
 use host_proto::{Frame, ToServer};
 use model::hosting::{Host, HostMode, ProjectWorld, Replica};
+use model::states::DrainAction;
 use scheduler::mobility::{Pin, is_stoppable, pin};
 use scheduler::place::matches_placement;
 use scheduler::{HostView, Presence, place};
@@ -34,7 +35,7 @@ pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, St
             let running = replica.state().is_active();
             let stops = host.mode == HostMode::Maintenance && is_stoppable(&world, replica);
             match (action, stops) {
-                ("stay", false) => keep.push(replica.id.clone()),
+                (DrainAction::Stay, false) => keep.push(replica.id.clone()),
                 (_, true) => drained &= !running,
                 _ => drained = false,
             }
@@ -42,7 +43,7 @@ pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, St
                 project: world.project.name.clone(),
                 service: world.service_of(replica).map(|it| it.name.clone()).unwrap_or_default(),
                 number: replica.number,
-                action: action.to_owned(),
+                action: action.into(),
                 reason: reason.or_else(|| {
                     services.waits_for(&replica.service_id).map(|it| format!("waiting for {it}"))
                 }),
@@ -62,18 +63,18 @@ fn action(
     replica: &Replica,
     host: &Host,
     hosts: &[HostView],
-) -> (&'static str, Option<String>) {
+) -> (DrainAction, Option<String>) {
     let staying = world.service_of(replica).zip(world.release_of(replica)).filter(|_| replica.stays());
-    let Some((service, release)) = staying else { return ("move", None) };
+    let Some((service, release)) = staying else { return (DrainAction::Move, None) };
     let placed = place(world, service, release, hosts, &[]);
     let may_return = placed.soon
         && hosts.iter().any(|it| it.presence == Presence::Awaited && matches_placement(release, it));
     match pin(world, replica, host) {
-        Some(pin) if pin != Pin::Singleton => ("stay", Some(pin.to_string())),
-        _ if hosts.len() == 1 => ("stay", Some("there is no other host".to_owned())),
-        _ if placed.host.is_none() && !may_return => ("stay", Some(placed.why_not())),
-        Some(pin) => ("restart", Some(pin.to_string())),
-        None => ("move", None),
+        Some(pin) if pin != Pin::Singleton => (DrainAction::Stay, Some(pin.to_string())),
+        _ if hosts.len() == 1 => (DrainAction::Stay, Some("there is no other host".to_owned())),
+        _ if placed.host.is_none() && !may_return => (DrainAction::Stay, Some(placed.why_not())),
+        Some(pin) => (DrainAction::Restart, Some(pin.to_string())),
+        None => (DrainAction::Move, None),
     }
 }
 

@@ -6,6 +6,7 @@ use api::ingress::{Domain, DomainCertificate, Ingress, IngressHost, IngressSetti
 use host_proto::desired::{HttpRoute, Section};
 use model::hosting::Host;
 use model::hosting::ingress::{Certificate, Claim, Settings};
+use model::states::{CertificateSource, CertificateState, DomainProtocol, DomainSource};
 use scheduler::certificates::{best, renew_at, unobtainable};
 use server_base::clock::{self, rfc3339};
 
@@ -32,13 +33,13 @@ fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute) -> Domain {
         service: claim.service.name.clone(),
         port: spec.port,
         https: spec.https,
-        protocol: if spec.h2c { "h2c" } else { "http" }.to_owned(),
+        protocol: if spec.h2c { DomainProtocol::H2c } else { DomainProtocol::Http }.into(),
         strip_path: spec.strip_path,
         timeout_ms: spec.timeout_ms,
         max_body_bytes: spec.max_body_bytes,
-        source: if claim.manual { "manual" } else { "compose" }.to_owned(),
+        source: if claim.manual { DomainSource::Manual } else { DomainSource::Compose }.into(),
         backends: route.upstreams.len(),
-        certificate_state: "off".to_owned(),
+        certificate_state: CertificateState::Off.into(),
         ..Domain::default()
     };
     if spec.https {
@@ -62,20 +63,25 @@ fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {
     }
     domain.certificate = served.map(certificate);
     let state = match served {
-        None if domain.error.is_some() => "failed",
-        None => "pending",
-        Some(it) if it.not_after <= now => "expired",
-        Some(_) if due => "renewing",
-        Some(_) => "valid",
+        None if domain.error.is_some() => CertificateState::Failed,
+        None => CertificateState::Pending,
+        Some(it) if it.not_after <= now => CertificateState::Expired,
+        Some(_) if due => CertificateState::Renewing,
+        Some(_) => CertificateState::Valid,
     };
-    domain.certificate_state = state.to_owned();
+    domain.certificate_state = state.into();
 }
 
 pub(super) fn certificate(it: &Certificate) -> DomainCertificate {
     DomainCertificate {
         id: it.id.to_string(),
         names: it.names.clone(),
-        source: if it.acme_directory.is_some() { "acme" } else { "uploaded" }.to_owned(),
+        source: if it.acme_directory.is_some() {
+            CertificateSource::Acme
+        } else {
+            CertificateSource::Uploaded
+        }
+        .into(),
         issuer: it.issuer.clone(),
         not_before: rfc3339(it.not_before),
         not_after: rfc3339(it.not_after),

@@ -11,6 +11,7 @@ use host_proto::message::{
     Direction, LogLine, LogStream, LogsAck, LogsQuery, LogsSubscribe, LogsUnsubscribe, ToAgent,
 };
 use host_proto::{Frame, ToServer};
+use model::states::OutputStream;
 use server_base::clock;
 use store::StoreError;
 use tokio::sync::mpsc;
@@ -189,7 +190,7 @@ pub(crate) fn told(line: &LogLine, names: &BTreeMap<String, (String, String)>) -
         at: clock::rfc3339_micros(line.ts_us),
         replica,
         host,
-        stream: if line.stream == LogStream::Err { "err" } else { "out" }.to_owned(),
+        stream: if line.stream == LogStream::Err { OutputStream::Err } else { OutputStream::Out }.into(),
         text,
     }
 }

@@ -5,8 +5,9 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use host_proto::upgrade::{FEATURE, MAX_BINARY, is_signature};
+use host_proto::upgrade::{FEATURE, MAX_BINARY, UpgradePhase, is_signature};
 use model::hosting::Host;
+use model::states::{HostUpgradeState, UpgradeState};
 use model::{Role, TokenHash};
 use serde_json::json;
 use server_base::blobs::files::is_digest;
@@ -238,10 +239,25 @@ fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
     ApiError::unprocessable(Some(field.to_owned()), detail)
 }
 
+fn host_state(state: HostState) -> HostUpgradeState {
+    match state {
+        HostState::Pending => HostUpgradeState::Pending,
+        HostState::Skipped => HostUpgradeState::Skipped,
+        HostState::Started(UpgradePhase::Downloading) => HostUpgradeState::Downloading,
+        HostState::Started(UpgradePhase::Restarting) => HostUpgradeState::Restarting,
+        HostState::Started(UpgradePhase::Upgraded) => HostUpgradeState::Upgraded,
+        HostState::Started(UpgradePhase::Unchanged) => HostUpgradeState::Unchanged,
+        HostState::Started(UpgradePhase::Failed) => HostUpgradeState::Failed,
+        HostState::Started(UpgradePhase::RolledBack) => HostUpgradeState::RolledBack,
+    }
+}
+
 fn shown(upgrade: Upgrade) -> HostUpgrade {
     let mut shown = HostUpgrade::default();
-    let state = upgrade.finished_at.map_or("running", |_| waves::outcome(&upgrade.plan, upgrade.cancelled));
-    (shown.id, shown.state, shown.created_by) = (upgrade.id, state.to_owned(), upgrade.created_by);
+    let state = upgrade
+        .finished_at
+        .map_or(UpgradeState::Running, |_| waves::outcome(&upgrade.plan, upgrade.cancelled));
+    (shown.id, shown.state, shown.created_by) = (upgrade.id, state.into(), upgrade.created_by);
     (shown.created_at, shown.finished_at) =
         (clock::rfc3339(upgrade.created_at), upgrade.finished_at.map(clock::rfc3339));
     for binary in upgrade.plan.binaries {
@@ -251,7 +267,7 @@ fn shown(upgrade: Upgrade) -> HostUpgrade {
     }
     for host in upgrade.plan.hosts {
         let mut item = UpgradedHost::default();
-        item.state = json!(host.state).as_str().unwrap_or_default().to_owned();
+        item.state = host_state(host.state).into();
         (item.id, item.name, item.wave, item.reason) =
             (host.id.to_string(), host.name, host.wave, host.reason);
         (item.from_version, item.to_version) = (host.from_version, host.to_version);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use host_proto::upgrade::UpgradePhase::{Downloading, Failed, RolledBack, Upgraded};
 use host_proto::upgrade::UpgradeStatus;
 use model::UnixMillis;
+use model::states::UpgradeState;
 use store::hosting::upgrades::HostState::{Pending, Skipped, Started};
 use store::hosting::upgrades::{HostProgress, Plan};
 
@@ -31,11 +32,11 @@ fn has_failed(host: &HostProgress) -> bool {
 }
 
 /// The state of an upgrade that has ended.
-pub(super) fn outcome(plan: &Plan, cancelled: bool) -> &'static str {
+pub(super) fn outcome(plan: &Plan, cancelled: bool) -> UpgradeState {
     match (plan.hosts.iter().any(has_failed), cancelled) {
-        (true, _) => "failed",
-        (false, true) => "cancelled",
-        (false, false) => "done",
+        (true, _) => UpgradeState::Failed,
+        (false, true) => UpgradeState::Cancelled,
+        (false, false) => UpgradeState::Done,
     }
 }
 
@@ -78,8 +79,8 @@ pub(super) fn step(
         return false;
     }
     let stop = match outcome(plan, cancelled) {
-        "failed" => Some("the upgrade stopped at a failed host"),
-        "cancelled" => Some("the upgrade was cancelled"),
+        UpgradeState::Failed => Some("the upgrade stopped at a failed host"),
+        UpgradeState::Cancelled => Some("the upgrade was cancelled"),
         _ => None,
     };
     // Only a host that switched binaries proves anything.
@@ -159,7 +160,7 @@ mod tests {
     fn h49_the_first_rollback_stops_the_upgrade() {
         let mut plan = plan(30, 50);
         assert_eq!(waves(&mut plan, |name| if name == "h3" { RolledBack } else { Upgraded }), [1, 3]);
-        assert_eq!(outcome(&plan, false), "failed");
+        assert_eq!(outcome(&plan, false).as_str(), "failed");
         assert_eq!(plan.hosts.iter().filter(|it| it.state == Skipped).count(), 26);
     }
 
@@ -170,7 +171,7 @@ mod tests {
         assert!(!step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
         plan.hosts[0].state = Started(Upgraded);
         assert!(step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
-        assert_eq!((plan.hosts[2].state, outcome(&plan, true)), (Skipped, "cancelled"));
+        assert_eq!((plan.hosts[2].state, outcome(&plan, true).as_str()), (Skipped, "cancelled"));
     }
 
     #[test]

@@ -4,26 +4,10 @@ use api::volumes::{Backup, BackupMode, BackupOptions, BackupRetention, BackupSch
 use host_proto::id::{HostId, TaskId, VolumeId};
 use model::UnixMillis;
 use model::schedule::Schedule;
+pub(super) use model::states::{BackupState, RestoreState};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
 use store::hosting::backups::{Record, Table};
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum BackupState {
-    /// The host is sending it.
-    #[default]
-    Running,
-    /// It is whole on the server's disk, and not verified at its target.
-    Uploading,
-    /// A scan has found its file, or doubts it.
-    Verifying,
-    Succeeded,
-    Failed,
-    /// Its file is not at its target any more.
-    Missing,
-    Deleting,
-}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -66,19 +50,6 @@ pub(super) struct BackupFile {
     /// SHA-256 and size of the encrypted file.
     pub(super) sha256: String,
     pub(super) size: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum RestoreState {
-    Planned,
-    /// The host fills the new volumes, and then the services switch.
-    Copying,
-    Starting,
-    /// The restore commands read their dumps.
-    Loading,
-    Succeeded,
-    Failed,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -176,10 +147,6 @@ fn time(at: i64) -> String {
     clock::rfc3339(UnixMillis(at))
 }
 
-fn word(state: impl Serialize) -> String {
-    serde_json::json!(state).as_str().unwrap_or_default().to_owned()
-}
-
 impl BackupRecord {
     pub(super) fn is_restorable(&self) -> bool {
         matches!(self.state, BackupState::Uploading | BackupState::Succeeded)
@@ -191,7 +158,7 @@ impl BackupRecord {
             project: self.project.clone(),
             volume: self.volume.clone(),
             host: self.host.clone(),
-            state: word(self.state),
+            state: self.state.into(),
             error: self.error.clone(),
             mode: self.mode,
             target: self.target.clone(),
@@ -221,7 +188,7 @@ impl RestoreRecord {
             volumes: self.items.iter().map(|it| it.volume.clone()).collect(),
             services: self.services.clone(),
             host: self.host.clone(),
-            state: word(self.state),
+            state: self.state.into(),
             error: self.error.clone(),
             created_by: self.created_by.clone(),
             created_at: time(self.created_at),

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use model::hosting::{ProjectWorld, VolumePlace};
 use model::service::bind;
+use model::states::VolumeState;
 use model::{Role, UnixMillis};
 use scheduler::Presence;
 use scheduler::restore::{REPLACED, RESTORING, plain_name, services_of, users};
@@ -73,14 +74,16 @@ async fn worlds(context: &Context) -> Result<Vec<ProjectWorld>, StoreError> {
     Ok(worlds)
 }
 
-fn state(world: &ProjectWorld, volume: &VolumePlace) -> &'static str {
+fn state(world: &ProjectWorld, volume: &VolumePlace) -> VolumeState {
     let name = &volume.spec.name;
     match () {
-        () if volume.doomed => "deleting",
-        () if name.starts_with(RESTORING) => "restoring",
-        () if name.starts_with(REPLACED) => "replaced",
-        () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => "in_use",
-        () => "unused",
+        () if volume.doomed => VolumeState::Deleting,
+        () if name.starts_with(RESTORING) => VolumeState::Restoring,
+        () if name.starts_with(REPLACED) => VolumeState::Replaced,
+        () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => {
+            VolumeState::InUse
+        }
+        () => VolumeState::Unused,
     }
 }
 
@@ -115,7 +118,7 @@ async fn list(
                 docker_name: scheduler::desired::engine_volume_name(world, volume),
                 host: service_json::host_name(&hosts, &volume.host_id),
                 host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
-                state: state(world, volume).to_owned(),
+                state: state(world, volume).into(),
                 services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
                 created_at: clock::rfc3339(volume.created_at),
                 schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
@@ -145,7 +148,7 @@ async fn delete(
         worlds.iter().find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
     let (world, volume) = found
         .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
-    if matches!(state(world, volume), "in_use" | "restoring") {
+    if matches!(state(world, volume), VolumeState::InUse | VolumeState::Restoring) {
         return Err(ApiError::conflict(
             "the volume is in use; only an unused or replaced volume can be deleted",
         ));

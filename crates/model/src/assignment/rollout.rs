@@ -7,6 +7,7 @@ mod released;
 
 use std::time::Duration;
 
+use crate::states::StagePhase;
 use opamp_proto::InstanceUid;
 
 pub use machine::Rollout;
@@ -31,56 +32,27 @@ pub struct Fault {
     pub text: String,
 }
 
-/// The kind of a fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum FaultKind {
-    /// An agent could not apply the revision.
-    Failed,
-    /// An agent that was well is not any more.
-    HealthLost,
-    /// An agent gave no answer in time.
-    NoAnswer,
-    /// The agents of a batch left, and none of them has applied the revision: it may be what ended them.
-    Left,
-    /// An operator wants it so.
-    Operator,
-    /// An agent keeps restarting.
-    RestartLoop,
-    /// An agent disconnected and stayed away.
-    Disconnected,
-    /// An agent stopped delivering telemetry.
-    Telemetry,
-    /// No connected agent matches the canary selector.
-    NoCanary,
-}
-
-impl FaultKind {
-    /// All of them.
-    pub const ALL: [Self; 9] = [
-        Self::Failed,
-        Self::HealthLost,
-        Self::NoAnswer,
-        Self::Left,
-        Self::Operator,
-        Self::RestartLoop,
-        Self::Disconnected,
-        Self::Telemetry,
-        Self::NoCanary,
-    ];
-
-    /// The words in API, CLI and database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Failed => "failed",
-            Self::HealthLost => "health lost",
-            Self::NoAnswer => "no answer",
-            Self::Left => "left",
-            Self::Operator => "operator",
-            Self::RestartLoop => "restart loop",
-            Self::Disconnected => "disconnected",
-            Self::Telemetry => "telemetry",
-            Self::NoCanary => "no canary",
-        }
+states! {
+    /// The kind of a fault.
+    pub enum FaultKind {
+        /// An agent could not apply the revision.
+        Failed = "failed",
+        /// An agent that was well is not any more.
+        HealthLost = "health lost",
+        /// An agent gave no answer in time.
+        NoAnswer = "no answer",
+        /// The agents of a batch left, and none of them has applied the revision: it may be what ended them.
+        Left = "left",
+        /// An operator wants it so.
+        Operator = "operator",
+        /// An agent keeps restarting.
+        RestartLoop = "restart loop",
+        /// An agent disconnected and stayed away.
+        Disconnected = "disconnected",
+        /// An agent stopped delivering telemetry.
+        Telemetry = "telemetry",
+        /// No connected agent matches the canary selector.
+        NoCanary = "no canary",
     }
 }
 
@@ -116,11 +88,12 @@ impl Phase {
     /// The words in the API and the CLI.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Applying(_) => "applying",
-            Self::Soaking(_) => "soaking",
-            Self::Verifying => "verifying",
-            Self::AwaitingApproval => "awaiting approval",
+            Self::Applying(_) => StagePhase::Applying,
+            Self::Soaking(_) => StagePhase::Soaking,
+            Self::Verifying => StagePhase::Verifying,
+            Self::AwaitingApproval => StagePhase::AwaitingApproval,
         }
+        .as_str()
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::states::AssignmentKind;
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 
@@ -38,12 +39,13 @@ impl Slot {
     /// The kind of resource, as the API and the database spell it.
     pub const fn kind(self) -> &'static str {
         match self {
-            Self::Config => "config",
-            Self::Opamp => "opamp",
-            Self::Telemetry => "telemetry",
-            Self::Other => "other",
-            Self::Package(_) => "package",
+            Self::Config => AssignmentKind::Config,
+            Self::Opamp => AssignmentKind::Opamp,
+            Self::Telemetry => AssignmentKind::Telemetry,
+            Self::Other => AssignmentKind::Other,
+            Self::Package(_) => AssignmentKind::Package,
         }
+        .as_str()
     }
 
     /// Whether an agent with these capabilities accepts offers for the slot.

@@ -10,48 +10,24 @@ use super::desired::Desired;
 use super::{AssignmentId, RevisionId};
 use crate::remote_config::RemoteConfigStatus;
 
-/// What is known of an agent's configuration, in one word.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub enum ConfigState {
-    /// Nothing is assigned to it.
-    Unmanaged,
-    /// It runs what it is to run.
-    InSync,
-    /// It was, or will be, offered another one, and has not answered.
-    Offered,
-    /// It is at it.
-    Applying,
-    /// It could not, and says why.
-    Failed,
-    /// It said that it runs what it is to run, and its effective configuration says otherwise.
-    Drifted,
-    /// Something is assigned to it that it cannot take.
-    NotConfigurable,
-}
-
-impl ConfigState {
-    /// All of them, by their number in the database.
-    pub const ALL: [Self; 7] = [
-        Self::Unmanaged,
-        Self::InSync,
-        Self::Offered,
-        Self::Applying,
-        Self::Failed,
-        Self::Drifted,
-        Self::NotConfigurable,
-    ];
-
-    /// The words in API, CLI and console.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unmanaged => "unmanaged",
-            Self::InSync => "in sync",
-            Self::Offered => "offered",
-            Self::Applying => "applying",
-            Self::Failed => "failed",
-            Self::Drifted => "drifted",
-            Self::NotConfigurable => "not configurable",
-        }
+states! {
+    /// What is known of an agent's configuration, in one word.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    pub enum ConfigState {
+        /// Nothing is assigned to it.
+        Unmanaged = "unmanaged",
+        /// It runs what it is to run.
+        InSync = "in sync",
+        /// It was, or will be, offered another one, and has not answered.
+        Offered = "offered",
+        /// It is at it.
+        Applying = "applying",
+        /// It could not, and says why.
+        Failed = "failed",
+        /// It said that it runs what it is to run, and its effective configuration says otherwise.
+        Drifted = "drifted",
+        /// Something is assigned to it that it cannot take.
+        NotConfigurable = "not configurable",
     }
 }
 

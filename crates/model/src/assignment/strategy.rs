@@ -37,28 +37,30 @@ pub struct Strategy {
     pub telemetry_gate: Option<bool>,
 }
 
-/// After which stages an operator must approve.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Approval {
-    /// After none.
-    #[default]
-    None,
-    /// After the first.
-    First,
-    /// After each but the last.
-    Every,
+stored_states! {
+    /// After which stages an operator must approve.
+    #[derive(Default)]
+    pub enum Approval {
+        /// After none.
+        #[default]
+        None = "none",
+        /// After the first.
+        First = "first",
+        /// After each but the last.
+        Every = "every",
+    }
 }
 
-/// What a failed gate causes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum OnFailure {
-    /// The rollout waits for an operator.
-    #[default]
-    Pause,
-    /// Each released agent returns to its previous revision.
-    Rollback,
+stored_states! {
+    /// What a failed gate causes.
+    #[derive(Default)]
+    pub enum OnFailure {
+        /// The rollout waits for an operator.
+        #[default]
+        Pause = "pause",
+        /// Each released agent returns to its previous revision.
+        Rollback = "rollback",
+    }
 }
 
 /// How many agents may fail before a rollout stops.

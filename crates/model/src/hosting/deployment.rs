@@ -47,42 +47,23 @@ pub struct DeploymentItem {
     pub outcome: ItemOutcome,
 }
 
-/// How a deployment stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum DeploymentState {
-    /// It goes on.
-    Running,
-    /// Something failed, or a person stopped it: the services go back.
-    RollingBack,
-    /// Every service runs its new release.
-    Done,
-    /// The services run what they ran before.
-    RolledBack,
-    /// Another deployment took its place.
-    Superseded,
+states! {
+    /// How a deployment stands.
+    pub enum DeploymentState {
+        /// It goes on.
+        Running = "running",
+        /// Something failed, or a person stopped it: the services go back.
+        RollingBack = "rolling back",
+        /// Every service runs its new release.
+        Done = "done",
+        /// The services run what they ran before.
+        RolledBack = "rolled back",
+        /// Another deployment took its place.
+        Superseded = "superseded",
+    }
 }
 
 impl DeploymentState {
-    /// All of them.
-    pub const ALL: [Self; 5] =
-        [Self::Running, Self::RollingBack, Self::Done, Self::RolledBack, Self::Superseded];
-
-    /// The word in API, CLI, console and database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::RollingBack => "rolling back",
-            Self::Done => "done",
-            Self::RolledBack => "rolled back",
-            Self::Superseded => "superseded",
-        }
-    }
-
-    /// The state of a word.
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.as_str() == word)
-    }
-
     /// Whether it is over.
     pub const fn is_over(self) -> bool {
         matches!(self, Self::Done | Self::RolledBack | Self::Superseded)

@@ -49,41 +49,26 @@ pub struct Host {
     pub version: u64,
 }
 
-/// Whether a host gets anything new.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum HostMode {
-    /// It does.
-    #[default]
-    Normal,
-    /// It keeps what it has and gets nothing new.
-    Cordoned,
-    /// It gets nothing new, and replicas that can move go to other hosts.
-    Draining,
-    /// It is draining, and what is left on it is stopped.
-    Maintenance,
+states! {
+    /// Whether a host gets anything new.
+    #[derive(Default)]
+    pub enum HostMode {
+        /// It does.
+        #[default]
+        Normal = "normal",
+        /// It keeps what it has and gets nothing new.
+        Cordoned = "cordoned",
+        /// It gets nothing new, and replicas that can move go to other hosts.
+        Draining = "draining",
+        /// It is draining, and what is left on it is stopped.
+        Maintenance = "maintenance",
+    }
 }
 
 impl HostMode {
     /// Whether replicas move away from it.
     pub const fn is_draining(self) -> bool {
         matches!(self, Self::Draining | Self::Maintenance)
-    }
-
-    /// The word in the API and in the database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Normal => "normal",
-            Self::Cordoned => "cordoned",
-            Self::Draining => "draining",
-            Self::Maintenance => "maintenance",
-        }
-    }
-
-    /// The mode of a word.
-    pub fn of(word: &str) -> Option<Self> {
-        [Self::Normal, Self::Cordoned, Self::Draining, Self::Maintenance]
-            .into_iter()
-            .find(|mode| mode.as_str() == word)
     }
 }
 
@@ -114,17 +99,18 @@ pub struct JoinToken {
     pub used: Option<(UnixMillis, HostId)>,
 }
 
-/// How a join token stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum JoinTokenState {
-    /// A machine may join with it.
-    Waiting,
-    /// One has.
-    Used,
-    /// Too late.
-    Expired,
-    /// Taken back.
-    Revoked,
+states! {
+    /// How a join token stands.
+    pub enum JoinTokenState {
+        /// A machine may join with it.
+        Waiting = "waiting",
+        /// One has.
+        Used = "used",
+        /// Too late.
+        Expired = "expired",
+        /// Taken back.
+        Revoked = "revoked",
+    }
 }
 
 impl JoinToken {
@@ -138,18 +124,6 @@ impl JoinToken {
             JoinTokenState::Expired
         } else {
             JoinTokenState::Waiting
-        }
-    }
-}
-
-impl JoinTokenState {
-    /// The word in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Waiting => "waiting",
-            Self::Used => "used",
-            Self::Expired => "expired",
-            Self::Revoked => "revoked",
         }
     }
 }

@@ -43,45 +43,26 @@ pub struct Address {
     pub ip: Ipv4Addr,
 }
 
-/// How far the life of a replica is. It only goes forward.
-///
-/// ```text
-/// Starting ── ready ──▶ Serving ── replaced, or too many ──▶ Draining ── nobody comes any more ──▶ Removing ──▶ gone
-///   ▲ └────────────────── failed, or not wanted any more ───────────────────────────────────────────▲
-///   │ the one before is gone                                                                        │
-/// Preparing ────────────── failed, or not wanted any more ──────────────────────────────────────────┘
-/// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Phase {
-    /// Its image and its container are made beside the replica that it replaces; it starts when that one is gone.
-    Preparing,
-    /// It is made and not ready yet: nothing is sent to it.
-    Starting,
-    /// It was ready.
-    Serving,
-    /// It runs, names and ports lead to it no longer.
-    Draining,
-    /// Its host is told to remove it.
-    Removing,
-}
-
-impl Phase {
-    /// The word in the database.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Preparing => "preparing",
-            Self::Starting => "starting",
-            Self::Serving => "serving",
-            Self::Draining => "draining",
-            Self::Removing => "removing",
-        }
-    }
-
-    /// The phase of a word.
-    pub fn of(word: &str) -> Option<Self> {
-        [Self::Preparing, Self::Starting, Self::Serving, Self::Draining, Self::Removing]
-            .into_iter()
-            .find(|phase| phase.as_str() == word)
+states! {
+    /// How far the life of a replica is. It only goes forward.
+    ///
+    /// ```text
+    /// Starting ── ready ──▶ Serving ── replaced, or too many ──▶ Draining ── nobody comes any more ──▶ Removing ──▶ gone
+    ///   ▲ └────────────────── failed, or not wanted any more ───────────────────────────────────────────▲
+    ///   │ the one before is gone                                                                        │
+    /// Preparing ────────────── failed, or not wanted any more ──────────────────────────────────────────┘
+    /// ```
+    pub enum Phase {
+        /// Its image and its container are made beside the replica that it replaces; it starts when that one is gone.
+        Preparing = "preparing",
+        /// It is made and not ready yet: nothing is sent to it.
+        Starting = "starting",
+        /// It was ready.
+        Serving = "serving",
+        /// It runs, names and ports lead to it no longer.
+        Draining = "draining",
+        /// Its host is told to remove it.
+        Removing = "removing",
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tasks: builds, job runs, backups and restores, which a host carries out once.
 
+use crate::states::TaskState;
 use host_proto::id::{HostId, ReleaseId, TaskId};
 use host_proto::task::{Outcome, Status};
 use serde::{Deserialize, Serialize};
@@ -54,46 +55,27 @@ pub struct TaskDetails {
     pub repository: Option<String>,
 }
 
-/// What a task is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TaskKind {
-    /// An image build.
-    Build,
-    /// A job before a release.
-    PreDeploy,
-    /// A scheduled job.
-    Cron,
-    /// A job on demand.
-    OneOff,
-    /// A volume backup.
-    Backup,
-    /// A volume restore.
-    Restore,
+states! {
+    /// What a task is.
+    pub enum TaskKind {
+        /// An image build.
+        Build = "build",
+        /// A job before a release.
+        PreDeploy = "pre_deploy",
+        /// A scheduled job.
+        Cron = "cron",
+        /// A job on demand.
+        OneOff = "one_off",
+        /// A volume backup.
+        Backup = "backup",
+        /// A volume restore.
+        Restore = "restore",
+    }
 }
 
 impl TaskKind {
-    /// Every kind.
-    pub const ALL: [Self; 6] =
-        [Self::Build, Self::PreDeploy, Self::Cron, Self::OneOff, Self::Backup, Self::Restore];
     /// The kinds that run a service's container.
     pub const JOBS: [Self; 3] = [Self::PreDeploy, Self::Cron, Self::OneOff];
-
-    /// The name in the database and in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Build => "build",
-            Self::PreDeploy => "pre_deploy",
-            Self::Cron => "cron",
-            Self::OneOff => "one_off",
-            Self::Backup => "backup",
-            Self::Restore => "restore",
-        }
-    }
-
-    /// The kind with a name.
-    pub fn of(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.as_str() == name)
-    }
 }
 
 impl Task {
@@ -142,10 +124,18 @@ impl Task {
     /// `queued`, `running`, or the status that it ended with.
     pub fn state(&self) -> &'static str {
         match (&self.outcome, self.started_at) {
-            (Some(outcome), _) => outcome.status.as_str(),
-            (None, Some(_)) => "running",
-            (None, None) => "queued",
+            (Some(outcome), _) => match outcome.status {
+                Status::Succeeded => TaskState::Succeeded,
+                Status::Failed => TaskState::Failed,
+                Status::Cancelled => TaskState::Cancelled,
+                Status::TimedOut => TaskState::TimedOut,
+                Status::Lost => TaskState::Lost,
+                Status::Skipped => TaskState::Skipped,
+            },
+            (None, Some(_)) => TaskState::Running,
+            (None, None) => TaskState::Queued,
         }
+        .as_str()
     }
 
     /// Whether it has ended successfully.

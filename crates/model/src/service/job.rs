@@ -40,32 +40,18 @@ impl JobSpec {
     }
 }
 
-/// What happens when a run is due before the last one has ended.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Overlap {
-    /// The new run is skipped.
-    #[default]
-    Skip,
-    /// The new run waits. At most one does.
-    Queue,
-    /// The old run is cancelled.
-    Replace,
-    /// Both run.
-    Allow,
-}
-
-impl Overlap {
-    /// Every policy.
-    pub const ALL: [Self; 4] = [Self::Skip, Self::Queue, Self::Replace, Self::Allow];
-
-    /// The name in Compose files and in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Skip => "skip",
-            Self::Queue => "queue",
-            Self::Replace => "replace",
-            Self::Allow => "allow",
-        }
+stored_states! {
+    /// What happens when a run is due before the last one has ended.
+    #[derive(Default)]
+    pub enum Overlap {
+        /// The new run is skipped.
+        #[default]
+        Skip = "skip",
+        /// The new run waits. At most one does.
+        Queue = "queue",
+        /// The old run is cancelled.
+        Replace = "replace",
+        /// Both run.
+        Allow = "allow",
     }
 }

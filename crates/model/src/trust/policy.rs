@@ -4,31 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Attributes, Selector};
 
-macro_rules! named {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $text:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-        pub enum $name {
-            $($(#[$variant_doc])* #[serde(rename = $text)] $variant,)*
-        }
-
-        impl $name {
-            /// Its name.
-            pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $text,)* }
-            }
-
-            /// The value of a name.
-            pub fn parse(text: &str) -> Option<Self> {
-                [$(Self::$variant),*].into_iter().find(|one| one.as_str() == text)
-            }
-        }
-    };
-}
-
-named! {
+stored_states! {
     /// Whether an agent is trusted.
-    Approval {
+    pub enum Approval {
         /// It may report, and receives nothing.
         Pending = "pending",
         /// It is managed.
@@ -40,9 +18,9 @@ named! {
     }
 }
 
-named! {
+stored_states! {
     /// How an agent enrolled.
-    Origin {
+    pub enum Origin {
         /// With an enrolment token.
         Token = "token",
         /// With a client certificate from a bootstrap CA.
@@ -52,14 +30,19 @@ named! {
     }
 }
 
-named! {
+stored_states! {
     /// The kind of a per-agent credential.
-    Kind {
+    pub enum Kind {
         /// A TLS client certificate.
         Certificate = "certificate",
         /// A bearer token.
         Token = "token",
     }
+}
+
+impl Kind {
+    /// What the API calls a policy that issues no credential.
+    pub const NONE: &str = "none";
 }
 
 /// Who may connect and what is issued. Stored as JSON.

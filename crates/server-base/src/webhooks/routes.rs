@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::Role;
+use model::states::DeliveryState;
 use serde_json::json;
 use store::webhooks::{self as stored, Delivery, EventKind};
 use url::Url;
@@ -181,13 +182,13 @@ fn item(webhook: stored::Webhook, last: Option<Delivery>) -> Webhook {
 
 fn delivery(it: Delivery) -> WebhookDelivery {
     let state = match (it.due_at, it.status, &it.error) {
-        (None, Some(_), None) => "delivered",
-        (None, _, Some(_)) => "failed",
-        _ => "pending",
+        (None, Some(_), None) => DeliveryState::Delivered,
+        (None, _, Some(_)) => DeliveryState::Failed,
+        _ => DeliveryState::Pending,
     };
     WebhookDelivery {
         id: send::message_id(&it),
-        state: state.to_owned(),
+        state: state.into(),
         event: it.event,
         text: it.text,
         created_at: rfc3339(it.created_at),

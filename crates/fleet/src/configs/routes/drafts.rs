@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use model::Role;
 use model::document::Severity;
+use model::states::SaveOutcome;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::LargeBody;
@@ -34,7 +35,7 @@ pub(super) async fn check_draft(
     let (outcome, revision) = match (config, files.filter(|_| valid)) {
         (Some(name), Some(files)) => {
             let (outcome, revision) = saving(&context, &caller, &name, files, &mut problems).await?;
-            (Some(outcome.to_owned()), Some(revision))
+            (Some(outcome.into()), Some(revision))
         }
         _ => (None, None),
     };
@@ -48,10 +49,10 @@ async fn saving(
     name: &str,
     files: ConfigFiles,
     problems: &mut Vec<ConfigProblem>,
-) -> Result<(&'static str, u32), ApiError> {
+) -> Result<(SaveOutcome, u32), ApiError> {
     let Some(row) = context.store.config(name).await? else {
         config_name(name.to_owned())?;
-        return Ok(("created", 1));
+        return Ok((SaveOutcome::Created, 1));
     };
     let (role, stored) = (caller.role(), numbered(context, &row, row.latest.number).await?.1);
     let (same, is_masked) = aside(move || {
@@ -68,7 +69,11 @@ async fn saving(
             message: "masked values were not compared; that requires the operator role".to_owned(),
         });
     }
-    Ok(if same { ("unchanged", row.latest.number) } else { ("changed", row.latest.number + 1) })
+    Ok(if same {
+        (SaveOutcome::Unchanged, row.latest.number)
+    } else {
+        (SaveOutcome::Changed, row.latest.number + 1)
+    })
 }
 
 /// Files as a role may read them. Comparing a viewer's draft with more than this would confirm a guess of a secret.

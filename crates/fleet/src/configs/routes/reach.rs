@@ -9,7 +9,8 @@ use api::impact::{Impact, ImpactPreview};
 use axum::Json;
 use axum::extract::State;
 use model::assignment::DEFAULT_BATCH_PERCENT;
-use model::{ConfigState, Selector, Slot};
+use model::states::PreviewEffect;
+use model::{ConfigState, ConnectionState, Selector, Slot};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
@@ -56,9 +57,11 @@ pub(super) async fn agents(
         let mut places = context.store.slot_places(found.slot, uids).await?;
         for agent in &mut page.items {
             let place = agent.instance_uid.parse().ok().and_then(|uid| places.remove(&uid));
-            let state = place.and_then(|place| agent_assignment(&plan, &place)).unwrap_or_default();
-            (agent.config.state, agent.config.revision, agent.config.reason) =
-                (state.state, state.revision, state.reason);
+            let state = place.and_then(|place| agent_assignment(&plan, &place));
+            (agent.config.state, agent.config.revision, agent.config.reason) = match state {
+                Some(state) => (state.state, state.revision, state.reason),
+                None => (ConfigState::Unmanaged.into(), None, None),
+            };
         }
     }
     let goal = found.goal().and_then(|id| plan.revision(id)).map(|known| known.number);
@@ -157,18 +160,22 @@ fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &
     let said = |text: String| (!text.is_empty()).then_some(text);
     let (outcome, reason) = match agent.outcome {
         _ if refused.contains_key(&agent.uid) => {
-            ("not configurable", refused.get(&agent.uid).map(|(_, reason)| reason.clone()))
+            (PreviewEffect::NotConfigurable, refused.get(&agent.uid).map(|(_, reason)| reason.clone()))
         }
-        PreviewOutcome::Gets => ("gets", None),
-        PreviewOutcome::Has => ("has it", None),
-        PreviewOutcome::Offline => ("offline", Some("receives it on reconnect".to_owned())),
+        PreviewOutcome::Gets => (PreviewEffect::Gets, None),
+        PreviewOutcome::Has => (PreviewEffect::HasIt, None),
+        PreviewOutcome::Offline => (PreviewEffect::Offline, Some("receives it on reconnect".to_owned())),
         PreviewOutcome::NotConfigurable if slot.accepted_by(agent.capabilities) => {
-            ("not configurable", Some("no build for its os.type and host.arch".to_owned()))
+            (PreviewEffect::NotConfigurable, Some("no build for its os.type and host.arch".to_owned()))
         }
-        PreviewOutcome::NotConfigurable => ("not configurable", Some(slot.refusal().to_owned())),
-        PreviewOutcome::Unapproved => ("not configurable", Some("the agent is not approved".to_owned())),
-        PreviewOutcome::Overridden => ("overridden", Some("pinned to a revision".to_owned())),
-        PreviewOutcome::Outranked(id) => ("outranked", Some(format!("assignment {id} takes precedence"))),
+        PreviewOutcome::NotConfigurable => (PreviewEffect::NotConfigurable, Some(slot.refusal().to_owned())),
+        PreviewOutcome::Unapproved => {
+            (PreviewEffect::NotConfigurable, Some("the agent is not approved".to_owned()))
+        }
+        PreviewOutcome::Overridden => (PreviewEffect::Overridden, Some("pinned to a revision".to_owned())),
+        PreviewOutcome::Outranked(id) => {
+            (PreviewEffect::Outranked, Some(format!("assignment {id} takes precedence")))
+        }
     };
     let state = agent.now.as_ref().map(|place| place.state.as_str().to_owned());
     let now = agent.now.and_then(|place| place.revision).and_then(|id| plan.revision(id));
@@ -176,8 +183,9 @@ fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &
         instance_uid: agent.uid.to_string(),
         name: said(agent.name),
         host: said(agent.host),
-        connection: if agent.connected { "connected" } else { "disconnected" }.to_owned(),
-        outcome: outcome.to_owned(),
+        connection: if agent.connected { ConnectionState::Connected } else { ConnectionState::Disconnected }
+            .into(),
+        outcome: outcome.into(),
         reason,
         now: now.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
         state,

@@ -4,8 +4,8 @@ use api::assignments::{RolloutStage, RolloutStrategy};
 use model::assignment::rollout::{Phase, Status};
 use model::assignment::strategy::{MAX_SOAK, MAX_STAGES};
 use model::assignment::{ApprovalState, Given, Strategy};
+use model::states::StagePhase;
 use model::{Assignment, AssignmentState, Selector};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
@@ -19,10 +19,6 @@ fn invalid(field: &str, rule: impl std::fmt::Display) -> ApiError {
 
 fn word<T: DeserializeOwned>(field: &str, text: Option<String>, rule: &str) -> Result<Option<T>, ApiError> {
     text.map(|text| serde_json::from_value(text.into()).map_err(|_| invalid(field, rule))).transpose()
-}
-
-fn text(word: impl Serialize) -> Option<String> {
-    Some(serde_json::to_value(word).ok()?.as_str()?.to_owned())
 }
 
 /// Validates what a request asks for.
@@ -87,9 +83,9 @@ pub(super) fn json(strategy: &Strategy) -> RolloutStrategy {
         later_soak_seconds: strategy.later_soak_seconds,
         stages: strategy.stages.as_ref().map(|stages| stages.iter().copied().map(u32::from).collect()),
         canary: strategy.canary.clone(),
-        approval: text(strategy.approval),
+        approval: strategy.approval.map(String::from),
         failure_budget: strategy.failure_budget.map(|budget| budget.to_string()),
-        on_failure: text(strategy.on_failure),
+        on_failure: strategy.on_failure.map(String::from),
         telemetry_gate: strategy.telemetry_gate,
     }
 }
@@ -132,7 +128,7 @@ pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> R
         _ if is_pending => Some(Phase::AwaitingApproval),
         phase => phase.filter(|phase| *phase != Phase::AwaitingApproval),
     };
-    stage.phase = Some(phase.map_or("applying", Phase::as_str).to_owned());
+    stage.phase = Some(phase.map_or(StagePhase::Applying.as_str(), Phase::as_str).to_owned());
     if let Some(Phase::Soaking(until)) = phase {
         stage.soak_ends_at = Some(rfc3339(until));
     }

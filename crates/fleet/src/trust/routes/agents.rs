@@ -33,7 +33,7 @@ pub(super) async fn list(
     let filter =
         parameters.parse("state", "pending, approved, rejected, revoked or old", |text| match text {
             "old" => Some(TrustFilter::Old(clock::now())),
-            state => Approval::parse(state).map(TrustFilter::State),
+            state => Approval::of(state).map(TrustFilter::State),
         })?;
     let after = parameters.parse("cursor", "a next_cursor of this list", |text| text.parse().ok())?;
     let limit = parameters.limit()?;
@@ -71,13 +71,13 @@ pub(super) async fn decide(
 ) -> Result<Json<TrustOutcome>, ApiError> {
     caller.require(Role::Operator)?;
     let TrustDecision { action, agents, selector, csr_fingerprint, dry_run } = request;
-    let (action, audited) = match action.as_str() {
-        "approve" => (Action::Approve, "agent.approve"),
-        "reject" => (Action::Reject, "agent.reject"),
-        "revoke" => (Action::Revoke, "agent.revoke"),
-        "reset" => (Action::Reset, "agent.reset"),
-        "rotate" => (Action::Rotate, "agent.rotate"),
-        _ => {
+    let (action, audited) = match Action::of(&action) {
+        Some(it @ Action::Approve) => (it, "agent.approve"),
+        Some(it @ Action::Reject) => (it, "agent.reject"),
+        Some(it @ Action::Revoke) => (it, "agent.revoke"),
+        Some(it @ Action::Reset) => (it, "agent.reset"),
+        Some(it @ Action::Rotate) => (it, "agent.rotate"),
+        None => {
             return Err(ApiError::parameter(
                 "action",
                 "action must be approve, reject, revoke, reset or rotate",

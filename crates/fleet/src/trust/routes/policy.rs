@@ -37,7 +37,7 @@ pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status 
         });
     let rule =
         |Rule { name, origin, selector }| ApprovalRule { name, origin: origin.as_str().to_owned(), selector };
-    let issue = issue.map_or("none", Kind::as_str).to_owned();
+    let issue = issue.map_or(Kind::NONE, Kind::as_str).to_owned();
     Ok(Json(TrustStatus {
         policy: TrustPolicy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca },
         rules: rules.into_iter().map(rule).collect(),
@@ -62,7 +62,7 @@ pub(super) async fn change(
     detached(changes::change_policy(context.server.clone(), entry, move |policy| {
         policy.trust_on_first_use = change.trust_on_first_use.unwrap_or(policy.trust_on_first_use);
         policy.require_approval = change.require_approval.unwrap_or(policy.require_approval);
-        policy.issue = change.issue.as_deref().map_or(policy.issue, Kind::parse);
+        policy.issue = change.issue.as_deref().map_or(policy.issue, Kind::of);
         policy.lifetime_seconds = change.lifetime_seconds.unwrap_or(policy.lifetime_seconds);
         if let Some(pem) = change.bootstrap_ca {
             policy.bootstrap_ca = pem;
@@ -79,8 +79,9 @@ fn validate(change: &TrustPolicyChange, tls: bool) -> Result<(), ApiError> {
         return invalid("lifetime_seconds", "the lifetime must be between 10 seconds and 366 days");
     }
     match change.issue.as_deref() {
-        Some("certificate") if !tls => return invalid("issue", NO_TLS),
-        None | Some("none" | "certificate" | "token") => {}
+        Some(name) if Kind::of(name) == Some(Kind::Certificate) && !tls => return invalid("issue", NO_TLS),
+        None | Some(Kind::NONE) => {}
+        Some(name) if Kind::of(name).is_some() => {}
         Some(_) => return invalid("issue", "issue must be none, certificate or token"),
     }
     match change.bootstrap_ca.as_deref().filter(|pem| !pem.is_empty()) {
@@ -113,7 +114,7 @@ pub(super) async fn add_rule(
             "a rule name has 1 to 63 letters, digits, hyphens or underscores",
         ));
     }
-    let origin = Origin::parse(&origin)
+    let origin = Origin::of(&origin)
         .ok_or_else(|| ApiError::parameter("origin", "origin must be token, bootstrap or anonymous"))?;
     let selector =
         Selector::parse(&selector).map_err(|error| ApiError::parameter("selector", error.to_string()))?;

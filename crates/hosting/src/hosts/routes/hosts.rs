@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use host_proto::id::HostId;
 use host_proto::message::{DockerFacts, LeftVolume};
 use model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectWorld, Replica};
+use model::states::{HostLogLevel, HostLogSource, HostState};
 use model::{LabelChange, Role, TokenHash, UnixMillis};
 use scheduler::Presence;
 use server_base::clock;
@@ -183,19 +184,11 @@ pub(super) async fn log(
     let lines = context.store.host_log(host.id, limit).await?;
     let items = lines.into_iter().map(|line| HostLogLine {
         at: clock::rfc3339_micros(line.ts_us),
-        level: word(&line.level),
-        source: word(&line.source),
+        level: HostLogLevel::from(line.level).into(),
+        source: HostLogSource::from(line.source).into(),
         text: line.text,
     });
     Ok(Json(HostLog { items: items.collect() }))
-}
-
-/// A word of the protocol, as it is written.
-pub(super) fn word<T: serde::Serialize>(value: &T) -> String {
-    match serde_json::to_value(value) {
-        Ok(serde_json::Value::String(word)) => word,
-        _ => String::new(),
-    }
 }
 
 /// Lists join tokens.
@@ -340,7 +333,7 @@ async fn told(context: &Context, host: Host) -> Result<HostJson, ApiError> {
     let engine = engine(&host, &look).map(|it| it.version.clone());
     let since = look.connected_at.or(host.last_seen).map(rfc3339);
     Ok(HostJson {
-        state: state(&host, &look).to_owned(),
+        state: state(&host, &look).into(),
         since,
         mode: host.mode.as_str().to_owned(),
         adopting: host.adopting,
@@ -411,11 +404,11 @@ fn left_beside(rows: &ProjectWorld, host: &HostId, left: &[LeftVolume]) -> Vec<S
 }
 
 /// The word that people see for a host.
-fn state(host: &Host, look: &Look) -> &'static str {
+fn state(host: &Host, look: &Look) -> HostState {
     match (look.connected_at.is_some() || look.online, host.last_seen) {
-        (true, _) => "online",
-        (false, None) => "joining",
-        (false, Some(_)) => "offline",
+        (true, _) => HostState::Online,
+        (false, None) => HostState::Joining,
+        (false, Some(_)) => HostState::Offline,
     }
 }
 

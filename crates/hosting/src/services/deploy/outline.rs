@@ -8,6 +8,7 @@ use model::hosting::{
     Release, Replica, Service, VolumePlace,
 };
 use model::service::{Order, Scale, ServiceSpec, Spread};
+pub(crate) use model::states::ServiceChange as Change;
 use scheduler::blocks::parted;
 use scheduler::left::{self, Left};
 use scheduler::{HostView, place, words};
@@ -84,34 +85,6 @@ pub(crate) struct Planned {
     pub(crate) stop_first: bool,
     /// What it takes over from Docker Compose.
     pub(super) adopted: Vec<String>,
-}
-
-/// What happens to a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// It comes.
-    New,
-    /// Its replicas are replaced.
-    Changed,
-    /// Its replicas stay; there are more or fewer, or their ports are others.
-    Scaled,
-    /// Nothing.
-    Unchanged,
-    /// It goes.
-    Removed,
-}
-
-impl Change {
-    /// The word in API and CLI.
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::New => "new",
-            Self::Changed => "changed",
-            Self::Scaled => "scaled",
-            Self::Unchanged => "unchanged",
-            Self::Removed => "removed",
-        }
-    }
 }
 
 impl Outline {

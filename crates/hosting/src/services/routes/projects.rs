@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::Role;
 use model::hosting::{Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectWorld, Replica};
+use model::states::DeployedState;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -316,9 +317,11 @@ async fn deployment_json(
             u32::try_from(working.count()).unwrap_or(u32::MAX)
         };
         let (state, reason) = match &item.outcome {
-            ItemOutcome::Waiting => ("waiting", None),
-            ItemOutcome::Done => ("done", new.iter().find_map(|it| it.report.as_ref()?.warning.clone())),
-            ItemOutcome::Failed(why) => ("failed", Some(why.clone())),
+            ItemOutcome::Waiting => (DeployedState::Waiting, None),
+            ItemOutcome::Done => {
+                (DeployedState::Done, new.iter().find_map(|it| it.report.as_ref()?.warning.clone()))
+            }
+            ItemOutcome::Failed(why) => (DeployedState::Failed, Some(why.clone())),
         };
         let waits =
             (!deployment.state.is_over()).then(|| context.services.waits_for(&item.service_id)).flatten();
@@ -333,7 +336,7 @@ async fn deployment_json(
             name: item.service_name.clone(),
             from: number(&item.from),
             to: number(&item.to),
-            state: state.to_owned(),
+            state: state.into(),
             reason,
             waits_for: waits,
             ready: working(&new),

@@ -6,6 +6,7 @@ use api::services::{Deployment, Replica as ReplicaJson, Service as ServiceJson};
 use host_proto::id::HostId;
 use host_proto::report::ReplicaState;
 use model::hosting::{Phase, ProjectWorld, Replica, Service};
+use model::states::{ReplicaStatus, ServiceState};
 use scheduler::{Presence, words};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -76,20 +77,24 @@ pub(crate) fn service(
     let replicas: Vec<ReplicaJson> =
         world.replicas_of(&service.id).map(|it| replica(world, service, it, hosts)).collect();
     let works = |it: &&ReplicaJson| {
-        matches!(&*it.state, "healthy" | "running" | "completed") && it.phase == "serving"
+        matches!(
+            ReplicaStatus::of(&it.state),
+            Some(ReplicaStatus::Healthy | ReplicaStatus::Running | ReplicaStatus::Completed)
+        ) && it.phase == Phase::Serving.as_str()
     };
     let ready = u32::try_from(replicas.iter().filter(works).count()).unwrap_or(u32::MAX);
     let in_deployment =
         world.deployment.as_ref().is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
-    let words: Vec<&str> = replicas.iter().map(|it| &*it.state).collect();
-    let state = if in_deployment { "updating" } else { service_state(wanted.count, ready, &words) };
+    let states: Vec<_> = replicas.iter().filter_map(|it| ReplicaStatus::of(&it.state)).collect();
+    let state =
+        if in_deployment { ServiceState::Updating } else { service_state(wanted.count, ready, &states) };
     let lacks =
         || context.services.waits_for(&service.id).or_else(|| strands(world.replicas_of(&service.id), hosts));
     ServiceJson {
         id: service.id.to_string(),
         project: world.project.name.clone(),
         name: service.name.clone(),
-        state: state.to_owned(),
+        state: state.into(),
         image: shown.map(|it| it.spec.container.image.short()).unwrap_or_default(),
         release: current.map(|it| it.number),
         wanted: wanted.count,
@@ -128,13 +133,13 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
         service: service.name.clone(),
         number: replica.number,
         state: if world.is_completed(replica) {
-            "completed"
+            ReplicaStatus::Completed
         } else if is_replaced {
-            "replaced"
+            ReplicaStatus::Replaced
         } else {
             state(replica, is_known)
         }
-        .to_owned(),
+        .into(),
         phase: replica.phase.as_str().to_owned(),
         host: host_name(hosts, &replica.host_id),
         host_online: host.is_some_and(|host| host.presence == Presence::Online),
@@ -150,21 +155,23 @@ fn replica(world: &ProjectWorld, service: &Service, replica: &Replica, hosts: &H
 }
 
 /// The word that people see for a service without a deployment, by those of its replicas.
-fn service_state(wanted: u32, ready: u32, replicas: &[&str]) -> &'static str {
+fn service_state(wanted: u32, ready: u32, replicas: &[ReplicaStatus]) -> ServiceState {
     match (wanted, ready) {
-        (0, _) => "stopped",
-        (wanted, ready) if ready >= wanted && replicas.iter().all(|it| *it == "completed") => "completed",
+        (0, _) => ServiceState::Stopped,
+        (wanted, ready) if ready >= wanted && replicas.iter().all(|it| *it == ReplicaStatus::Completed) => {
+            ServiceState::Completed
+        }
         // Without a check nobody knows more than that its processes run.
-        (wanted, ready) if ready >= wanted => match replicas.contains(&"running") {
-            true => "running",
-            false => "healthy",
+        (wanted, ready) if ready >= wanted => match replicas.contains(&ReplicaStatus::Running) {
+            true => ServiceState::Running,
+            false => ServiceState::Healthy,
         },
         // That none is known to work is no failure of its own when its hosts are away.
-        (_, 0) => match !replicas.is_empty() && replicas.iter().all(|it| *it == "stranded") {
-            true => "stranded",
-            false => "failed",
+        (_, 0) => match !replicas.is_empty() && replicas.iter().all(|it| *it == ReplicaStatus::Stranded) {
+            true => ServiceState::Stranded,
+            false => ServiceState::Failed,
         },
-        _ => "degraded",
+        _ => ServiceState::Degraded,
     }
 }
 
@@ -176,19 +183,19 @@ fn strands<'a>(replicas: impl Iterator<Item = &'a Replica>, hosts: &Hosts) -> Op
 }
 
 /// The word that people see for a replica.
-fn state(replica: &Replica, is_known: bool) -> &'static str {
+fn state(replica: &Replica, is_known: bool) -> ReplicaStatus {
     match replica.state() {
         // Its host said all else before it went away, or its engine did, and nobody moves it.
-        _ if !is_known => "stranded",
-        ReplicaState::Creating | ReplicaState::Held | ReplicaState::Starting => "starting",
-        ReplicaState::Running if replica.is_ready() && !replica.is_checked() => "running",
-        ReplicaState::Running if replica.is_ready() => "healthy",
-        ReplicaState::Running => "starting",
-        ReplicaState::Unhealthy => "unhealthy",
-        ReplicaState::Exited | ReplicaState::Removed | ReplicaState::Removing => "stopped",
-        ReplicaState::Restarting | ReplicaState::Failed | ReplicaState::Stuck => "failed",
-        ReplicaState::Unknown if replica.phase == Phase::Removing => "stopped",
-        ReplicaState::Unknown => "starting",
+        _ if !is_known => ReplicaStatus::Stranded,
+        ReplicaState::Creating | ReplicaState::Held | ReplicaState::Starting => ReplicaStatus::Starting,
+        ReplicaState::Running if replica.is_ready() && !replica.is_checked() => ReplicaStatus::Running,
+        ReplicaState::Running if replica.is_ready() => ReplicaStatus::Healthy,
+        ReplicaState::Running => ReplicaStatus::Starting,
+        ReplicaState::Unhealthy => ReplicaStatus::Unhealthy,
+        ReplicaState::Exited | ReplicaState::Removed | ReplicaState::Removing => ReplicaStatus::Stopped,
+        ReplicaState::Restarting | ReplicaState::Failed | ReplicaState::Stuck => ReplicaStatus::Failed,
+        ReplicaState::Unknown if replica.phase == Phase::Removing => ReplicaStatus::Stopped,
+        ReplicaState::Unknown => ReplicaStatus::Starting,
     }
 }
 
@@ -199,6 +206,7 @@ mod tests {
     use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
     use model::UnixMillis;
     use model::hosting::{Phase, Replica};
+    use model::states::ReplicaStatus::{Failed, Healthy, Running, Stranded};
     use scheduler::Presence;
 
     fn replica(said: ReplicaState, health: HealthState) -> Replica {
@@ -227,25 +235,25 @@ mod tests {
             host.is_known()
         };
         let healthy = replica(ReplicaState::Running, HealthState::Healthy);
-        assert_eq!(state(&healthy, is_known(Presence::Online, false)), "healthy");
+        assert_eq!(state(&healthy, is_known(Presence::Online, false)).as_str(), "healthy");
         for said in [ReplicaState::Running, ReplicaState::Failed, ReplicaState::Creating] {
             let replica = replica(said, HealthState::Healthy);
-            assert_eq!(state(&replica, is_known(Presence::Gone, false)), "stranded");
+            assert_eq!(state(&replica, is_known(Presence::Gone, false)).as_str(), "stranded");
             // Nor what the database of a server says that started a moment ago.
-            assert_eq!(state(&replica, is_known(Presence::Awaited, false)), "stranded");
-            assert_eq!(state(&replica, is_known(Presence::Online, true)), "stranded");
+            assert_eq!(state(&replica, is_known(Presence::Awaited, false)).as_str(), "stranded");
+            assert_eq!(state(&replica, is_known(Presence::Online, true)).as_str(), "stranded");
         }
     }
 
     #[test]
     fn a_service_is_as_good_as_what_is_known_of_its_replicas() {
-        assert_eq!(service_state(0, 0, &[]), "stopped");
-        assert_eq!(service_state(2, 2, &["healthy", "healthy"]), "healthy");
-        assert_eq!(service_state(2, 2, &["healthy", "running"]), "running");
-        assert_eq!(service_state(2, 1, &["healthy", "stranded"]), "degraded");
-        assert_eq!(service_state(2, 0, &["stranded", "stranded"]), "stranded");
+        assert_eq!(service_state(0, 0, &[]).as_str(), "stopped");
+        assert_eq!(service_state(2, 2, &[Healthy, Healthy]).as_str(), "healthy");
+        assert_eq!(service_state(2, 2, &[Healthy, Running]).as_str(), "running");
+        assert_eq!(service_state(2, 1, &[Healthy, Stranded]).as_str(), "degraded");
+        assert_eq!(service_state(2, 0, &[Stranded, Stranded]).as_str(), "stranded");
         // Not its host's fault alone.
-        assert_eq!(service_state(2, 0, &["failed", "stranded"]), "failed");
-        assert_eq!(service_state(1, 0, &[]), "failed");
+        assert_eq!(service_state(2, 0, &[Failed, Stranded]).as_str(), "failed");
+        assert_eq!(service_state(1, 0, &[]).as_str(), "failed");
     }
 }
