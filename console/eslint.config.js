@@ -9,7 +9,7 @@ import ts from 'typescript-eslint';
 const exempt = readFileSync(new URL('eslint-exempt.txt', import.meta.url), 'utf8').trim().split('\n');
 
 export default [
-  { ignores: ['dist/', ...exempt] },
+  { ignores: ['dist/', 'src/lib/openapi.ts', ...exempt] },
   js.configs.recommended,
   ...ts.configs.recommended,
   ...svelte.configs.recommended,

@@ -1,6 +1,7 @@
 <!-- Routes a domain, or a path on it, to a service. -->
 <script lang="ts">
   import { ingress } from '../lib/ingress';
+  import type { Schema } from '../lib/openapi';
   import { fullName } from '../lib/service-words';
   import { services } from '../lib/services';
   import { Watched } from '../lib/watched.svelte';
@@ -10,7 +11,7 @@
   const { ondone, onclose }: { ondone: () => void; onclose: () => void } = $props();
   const list = new Watched(services.list);
   $effect(() => list.follow());
-  const form = $state({ name: '', path: '/', port: null as number | null, https: true, protocol: 'http', strip_path: false });
+  const form = $state({ name: '', path: '/', port: null as number | null, https: true, protocol: 'http' as Schema['DomainProtocol'], strip_path: false });
   let target = $state('');
 
   function add(): Promise<void> {

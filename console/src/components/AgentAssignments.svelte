@@ -19,7 +19,7 @@
 
 {#snippet cell(id: string, { assignment, config, revision, version, state, reason }: AgentAssignment)}
   {#if id === 'name'}<a href={assignmentHref(assignment)}>{config}</a> {revision === null ? '' : revisionLabel({ revision, version })}
-  {:else}<StatusMark kind={state === 'waiting' ? 'outcome' : 'config'} word={state} />{#if reason}<bdi class="detail">{visible(reason)}</bdi>{/if}{/if}
+  {:else}{#if state === 'unmanaged'}<StatusMark kind="outcome" word="waiting" />{:else}<StatusMark kind="config" word={state} />{/if}{#if reason}<bdi class="detail">{visible(reason)}</bdi>{/if}{/if}
 {/snippet}
 
 <Fault what="Could not load packages and connection settings" error={list.error} />

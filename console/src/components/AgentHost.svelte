@@ -10,7 +10,7 @@
 
   const { agent }: { agent: Pick<AgentDetail, 'description'> } = $props();
   const machine = $derived.by(() => {
-    const all = [...(agent.description?.identifying ?? []), ...(agent.description?.non_identifying ?? [])];
+    const all = [...agent.description.identifying, ...agent.description.non_identifying];
     const value = all.find((one) => one.key === 'host.id')?.value;
     return typeof value === 'string' ? value : null;
   });

@@ -6,7 +6,7 @@ import { host } from '../testing/hosts';
 import AgentHost from './AgentHost.svelte';
 
 afterEach(() => vi.restoreAllMocks());
-const on = (machine: string) => ({ description: { identifying: [], non_identifying: [{ key: 'host.id', type: 'string', value: machine }] } });
+const on = (machine: string) => ({ description: { identifying: [], non_identifying: [{ key: 'host.id', type: 'string' as const, value: machine }] } });
 
 test('an agent on the machine of a host leads there', async () => {
   vi.spyOn(hosts, 'list').mockResolvedValue({ items: [host({ name: 'two', machine_id: 'other' }), host()] });
@@ -17,7 +17,7 @@ test('an agent on the machine of a host leads there', async () => {
 
 test('an agent that says nothing of its machine asks for nothing, and no machine is no match', async () => {
   const list = vi.spyOn(hosts, 'list').mockResolvedValue({ items: [host({ machine_id: '' })] });
-  render(AgentHost, { agent: { description: null } });
+  render(AgentHost, { agent: { description: { identifying: [], non_identifying: [] } } });
   expect(list).not.toHaveBeenCalled();
   const { container } = render(AgentHost, { agent: on('') });
   await vi.waitFor(() => expect(list).toHaveBeenCalled());

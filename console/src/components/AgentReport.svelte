@@ -89,9 +89,9 @@
     </Section>
 
     <Section title="Attributes">
-      <Attributes caption="Identifying" attributes={agent.description?.identifying ?? []} />
+      <Attributes caption="Identifying" attributes={agent.description.identifying} />
       <div class="gap"></div>
-      <Attributes caption="Non-identifying" attributes={agent.description?.non_identifying ?? []} />
+      <Attributes caption="Non-identifying" attributes={agent.description.non_identifying} />
     </Section>
 
     {#if agent.components}

@@ -5,7 +5,7 @@ import { detail, summary } from '../testing/agents';
 import AgentReport from './AgentReport.svelte';
 
 test('what was not reported says so', () => {
-  const { getByText, queryByText } = render(AgentReport, { agent: detail({ description: null, capabilities: [] }) });
+  const { getByText, queryByText } = render(AgentReport, { agent: detail({ description: { identifying: [], non_identifying: [] }, capabilities: [] }) });
   getByText('The agent reports no health.');
   getByText('The agent does not report its effective configuration.');
   expect(queryByText('Packages')).toBeNull();
@@ -14,7 +14,7 @@ test('what was not reported says so', () => {
 test('s18 masked secrets are noted, and what is not text is not shown as text', () => {
   const files = [
     { name: '', content_type: 'text/yaml', body: 'a: 1', redacted: true, encoding: 'utf8' as const },
-    { name: 'key.p12', content_type: null, body: 'AAECAw==', redacted: false, encoding: 'base64' as const },
+    { name: 'key.p12', content_type: '', body: 'AAECAw==', redacted: false, encoding: 'base64' as const },
   ];
   const { getByText, getAllByText } = render(AgentReport, { agent: detail({ effective_config: { files, hash: 'ff' } }) });
   getByText('unnamed file');

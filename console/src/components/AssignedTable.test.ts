@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest';
 import AssignedTable from './AssignedTable.svelte';
 
 test('an agent that is not released waits, and a filter is handed on', async () => {
-  const agent = { instance_uid: 'a', name: 'a', host: null, connection: 'connected' as const, state: 'in sync', revision: 2, error: null, released: false };
+  const agent = { instance_uid: 'a', name: 'a', host: null, connection: 'connected' as const, state: 'in sync' as const, revision: 2, error: null, released: false };
   const onstate = vi.fn();
   const { container, getByLabelText } = render(AssignedTable, { props: { agents: [agent], total: 1, state: '', onstate } });
   expect(container.querySelector('tbody tr')?.textContent).toContain('waiting');

@@ -5,8 +5,8 @@ import ChangeList from './ChangeList.svelte';
 
 test('a removed pipeline is said to stop what went through it', () => {
   const changes = [
-    { area: 'pipeline', name: 'traces', change: 'removed' as const, detail: '' },
-    { area: 'exporter', name: 'otlp', change: 'changed' as const, detail: 'endpoint: "a" → "b"' },
+    { area: 'pipeline' as const, name: 'traces', change: 'removed' as const, detail: '' },
+    { area: 'exporter' as const, name: 'otlp', change: 'changed' as const, detail: 'endpoint: "a" → "b"' },
   ];
   const { getByText, getAllByRole } = render(ChangeList, { changes });
   getByText('1 pipeline is removed: data stops flowing through it.');

@@ -5,7 +5,7 @@ import type { Health } from '../lib/api';
 import { HOSTILE } from '../testing/agents';
 import HealthTree from './HealthTree.svelte';
 
-const node = (healthy: boolean, components: Record<string, Health> = {}, last_error: string | null = null): Health => ({ healthy, components, last_error });
+const node = (healthy: boolean, components: Record<string, Health> = {}, last_error = ''): Health => ({ healthy, components, last_error, status: '', start_time: null, status_time: null, attributes: [] });
 
 test('branches with trouble are open, healthy ones are folded', () => {
   const health = node(false, { good: node(true, { leaf: node(true) }), bad: node(true, { leaf: node(false, {}, `broke: ${HOSTILE}`) }) });

@@ -6,7 +6,7 @@ import { HOSTILE } from '../testing/agents';
 import HostLog from './HostLog.svelte';
 
 afterEach(() => vi.restoreAllMocks());
-const lines = (amount: number) => Array.from({ length: amount }, (_, at) => ({ at: '2026-11-30T03:00:00.000Z', level: 'error', source: 'docker', text: at === 0 ? HOSTILE : `line ${at}` }));
+const lines = (amount: number) => Array.from({ length: amount }, (_, at) => ({ at: '2026-11-30T03:00:00.000Z', level: 'error' as const, source: 'docker' as const, text: at === 0 ? HOSTILE : `line ${at}` }));
 
 test('the newest line is the first, and the rest is a click away', async () => {
   vi.spyOn(hosts, 'log').mockResolvedValue({ items: lines(14) });

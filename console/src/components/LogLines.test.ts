@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { HOSTILE } from '../testing/agents';
 import LogLines from './LogLines.svelte';
 
-const line = { id: 1, key: 'a', at: '2026-11-30T03:04:05.678901Z', replica: 'web-2', host: 'eu-2', stream: 'err', text: 'GET /' };
+const line = { id: 1, key: 'a', at: '2026-11-30T03:04:05.678901Z', replica: 'web-2', host: 'eu-2', stream: 'err' as const, text: 'GET /' };
 const props = { lines: [line], replicas: ['web-1', 'web-2'], times: false, label: 'Lines' };
 
 test('each line has its replica in words and colour, its stream and its time', async () => {

@@ -5,7 +5,7 @@ import { configs } from '../lib/configs';
 import LostUpdate from './LostUpdate.svelte';
 
 test('both versions are shown and either can be gone on with', async () => {
-  const diff = { files: [], changes: [{ area: 'exporter', name: 'theirs', change: 'added' as const, detail: '' }] };
+  const diff = { files: [], changes: [{ area: 'exporter' as const, name: 'theirs', change: 'added' as const, detail: '' }] };
   vi.spyOn(configs, 'diff').mockResolvedValue(diff);
   vi.spyOn(configs, 'diffFiles').mockResolvedValue({ ...diff, changes: [{ ...diff.changes[0]!, name: 'mine' }] });
   const onkeep = vi.fn();

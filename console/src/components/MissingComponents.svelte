@@ -5,7 +5,7 @@
   import { count, number, oneLine } from '../lib/text';
   import Notice from './Notice.svelte';
 
-  const { missing }: { missing: Preview['missing_components'] } = $props();
+  const { missing }: { missing: Preview['missing_components'] | undefined } = $props();
   const shown = $derived(missing?.agents.slice(0, 10) ?? []);
 </script>
 

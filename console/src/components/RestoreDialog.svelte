@@ -28,7 +28,7 @@
   let also = $state<string[]>([]);
   let empty = $state(false);
   let command = $state('');
-  const request = $derived<NewRestore>({ backups: [backup.id, ...also], host: host || undefined, empty_volumes: empty, restore_command: command || undefined });
+  const request = $derived({ backups: [backup.id, ...also], host: host || undefined, empty_volumes: empty, restore_command: command || undefined } satisfies NewRestore);
   const plan = $derived(volumes.restore(request, true));
 </script>
 

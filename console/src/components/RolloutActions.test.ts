@@ -31,7 +31,7 @@ test('rolling back names revision and reach, and goes all at once', async () => 
 
 test('a paused rollout resumes for those that wait, and says that faults are forgiven', async () => {
   session.user = { name: 'olga', role: 'operator' };
-  const paused = assignment({ state: 'paused', pause: { kind: 'failed', agent: 'a', text: 'a failed' } });
+  const paused = assignment({ state: 'paused', pause: { kind: 'failed', agent: 'a', agent_name: null, host: null, text: 'a failed' } });
   const { getByRole, getByText } = render(RolloutActions, { props: { ...props, assignment: paused } });
   await fireEvent.click(getByRole('button', { name: 'Resume for 22 agents' }));
   getByText(/only new failures pause it again/);

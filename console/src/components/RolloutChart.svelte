@@ -1,6 +1,7 @@
 <!-- A rollout over time: agents by outcome and, where Collectors report it, how much they deliver. -->
 <script lang="ts">
   import { api } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { compact } from '../lib/text';
   import type { Series } from '../lib/usage';
   import { Watched } from '../lib/watched.svelte';
@@ -9,11 +10,10 @@
   import TimeChart from './TimeChart.svelte';
 
   type Metric = 'released' | 'healthy' | 'failed' | 'reverted' | 'updated_sent_per_second' | 'others_sent_per_second';
-  type Point = { at: string } & Record<Metric, number | null>;
   const { id, moving }: { id: string; moving: boolean } = $props();
   const AGENTS = [{ label: 'released', tone: 'idle' }, { label: 'healthy', tone: 'ok' }, { label: 'failed', tone: 'bad' }, { label: 'rolled back', tone: 'warn' }] as const;
   const DELIVERY = [{ label: 'updated', tone: 'accent' }, { label: 'others', tone: 'idle' }] as const;
-  const watched = new Watched(async () => (await api.get<{ points: Point[] }>(`/assignments/${encodeURIComponent(id)}/timeline`)).points, { gapMs: 1000 });
+  const watched = new Watched(async () => (await api.get<Schema['RolloutTimeline']>(`/assignments/${encodeURIComponent(id)}/timeline`)).points, { gapMs: 1000 });
   $effect(() => watched.follow(['assignments', id]));
   // Samples raise no event.
   $effect(() => {

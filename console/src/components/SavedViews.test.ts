@@ -13,7 +13,7 @@ afterEach(() => {
 
 test('a view is a link, and what is shown can be saved', async () => {
   session.user = { name: 'olga', role: 'operator' };
-  vi.spyOn(views, 'list').mockResolvedValue({ items: [{ id: '1', name: 'Ill', query: { health: 'unhealthy', q: null, sort: 'name' }, created_by: 'olga' }] });
+  vi.spyOn(views, 'list').mockResolvedValue({ items: [{ id: '1', name: 'Ill', query: { health: 'unhealthy', q: null, sort: 'name' }, created_by: 'olga', created_at: '2026-11-30T03:00:00.000Z' }] });
   const save = vi.spyOn(views, 'save').mockResolvedValue();
   const query = readQuery('?state=silent');
   const { findByRole, getByLabelText, getByRole } = render(SavedViews, { props: { query, onclose: () => {} } });

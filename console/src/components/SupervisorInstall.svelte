@@ -1,6 +1,7 @@
 <!-- The command that installs the Muster supervisor. The server makes it, because it holds the install script's hash. -->
 <script lang="ts">
   import { api, type CreatedToken } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { tokenLines } from '../lib/snippets';
   import { absolute } from '../lib/time';
   import { Watched } from '../lib/watched.svelte';
@@ -8,7 +9,7 @@
   import Fault from './Fault.svelte';
 
   const { token }: { token: CreatedToken | null } = $props();
-  const install = new Watched(() => api.get<{ command: string }>('/supervisor/install'));
+  const install = new Watched(() => api.get<Schema['SupervisorInstall']>('/supervisor/install'));
   void install.now();
 </script>
 

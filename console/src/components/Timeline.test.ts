@@ -8,7 +8,7 @@ afterEach(() => vi.restoreAllMocks());
 const item: TimelineItem = { at: '2026-11-30T03:00:00.000Z', action: 'agent.connected', object: 'agent/u', actor: null, text: 'by websocket from 10.1.0.7:4711', before: null, after: null };
 
 test('what others did is told with who it was and what changed, and leads there', async () => {
-  const rolled = { ...item, action: 'assignment.set-revision', object: 'assignment/7', actor: { kind: 'user', name: 'olga' }, text: null, before: { revision: 1 }, after: { revision: 2 } };
+  const rolled = { ...item, action: 'assignment.set-revision', object: 'assignment/7', actor: { kind: 'user' as const, name: 'olga' }, text: null, before: { revision: 1 }, after: { revision: 2 } };
   vi.spyOn(history, 'timeline').mockResolvedValue({ items: [rolled, item] });
   const { findByText, getByText, getByTitle, getByRole } = render(Timeline, { uid: 'u' });
   await findByText('olga');

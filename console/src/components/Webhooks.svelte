@@ -1,6 +1,7 @@
 <!-- Webhooks: creating, testing and removing them, and their recent deliveries. -->
 <script lang="ts">
   import { api, asApiError, type ApiError } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { shellQuote } from '../lib/shell';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -12,24 +13,10 @@
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
-  interface Delivery {
-    id: string;
-    event: string;
-    text: string;
-    state: string;
-    created_at: string;
-    attempts: number;
-    next_attempt_at: string | null;
-    error: string | null;
-  }
-  interface Webhook {
-    name: string;
-    origin: string;
-    events: string[];
-    last_delivery: Delivery | null;
-  }
+  type Delivery = Schema['WebhookDelivery'];
+  type Webhook = Schema['Webhook'];
   const COLUMNS = [{ id: 'name', head: 'Webhook', least: 110 }, { id: 'events', head: 'Events', least: 130, fold: 2 }, { id: 'last', head: 'Last delivery', least: 170 }, { id: 'controls', head: 'Actions', least: 210, fold: 3, label: '' }];
-  const watched = new Watched(() => api.get<{ items: Webhook[]; event_types: string[] }>('/webhooks'));
+  const watched = new Watched(() => api.get<Schema['WebhookList']>('/webhooks'));
   $effect(() => watched.follow());
   let form = $state<{ name: string; url: string; events: string[] } | null>(null);
   let secret = $state<string | null>(null);
@@ -40,7 +27,7 @@
   const path = (name: string): string => `/webhooks/${encodeURIComponent(name)}`;
 
   async function create(): Promise<void> {
-    secret = (await api.write<{ secret: string }>('POST', '/webhooks', form)).value.secret;
+    secret = (await api.write<Schema['CreatedWebhook']>('POST', '/webhooks', form)).value.secret;
     await watched.now();
   }
   async function test(name: string): Promise<void> {
@@ -88,7 +75,7 @@
 {/if}
 {#if history}
   <Dialog title="Deliveries to {history}" onclose={() => (history = null)}>
-    {#await api.get<{ items: Delivery[] }>(`${path(history)}/deliveries`) then { items }}
+    {#await api.get<Schema['WebhookDeliveryList']>(`${path(history)}/deliveries`) then { items }}
       <ul>
         {#each items as delivery (delivery.id)}<li><code>{delivery.event}</code> {@render result(delivery)}<bdi class="detail">{oneLine(delivery.text, 400)}</bdi></li>
         {:else}<li class="muted">No deliveries yet</li>{/each}

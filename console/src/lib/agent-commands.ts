@@ -1,30 +1,17 @@
 // Client for restart commands and custom messages.
 import { api } from './api';
+import type { Schema } from './openapi';
 import { base64 } from './services';
 
-export interface Restart {
-  id: string;
-  done: boolean;
-  agents: { instance_uid: string; state: string }[];
-}
-
-export interface CustomMessage {
-  sequence: number;
-  at: string;
-  direction: 'to_agent' | 'from_agent';
-  capability: string;
-  type: string;
-  /** Base64; null if the payload was too large to keep. */
-  content: string | null;
-  size: number;
-}
+export type Restart = Schema['AgentRestart'];
+export type CustomMessage = Schema['CustomMessage'];
 
 const messagesPath = (uid: string): string => `/agents/${encodeURIComponent(uid)}/custom-messages`;
 
 export const commands = {
   restart: async (uid: string) => (await api.write<Restart>('POST', '/restarts', { agents: [uid] })).value,
   restartStatus: (id: string) => api.get<Restart>(`/restarts/${encodeURIComponent(id)}`),
-  messages: (uid: string) => api.get<{ items: CustomMessage[] }>(messagesPath(uid)),
+  messages: (uid: string) => api.get<Schema['CustomMessageList']>(messagesPath(uid)),
   send: (uid: string, capability: string, type: string, text: string) =>
     api.write('POST', messagesPath(uid), { capability, type, content: base64(new TextEncoder().encode(text)) }),
 };

@@ -1,169 +1,22 @@
 // The typed client of /api/v1: one function per call, the shapes as the server sends them, and one error type.
 // It knows nothing of pages; live events are in events.ts.
+import type { Schema } from './openapi';
 
-export type AgentState = 'connected' | 'silent' | 'disconnected' | 'pending approval';
 export type HealthWord = 'healthy' | 'unhealthy' | 'unknown';
-export type ConfigState = 'in sync' | 'offered' | 'applying' | 'failed' | 'drifted' | 'not configurable' | 'unmanaged';
-export type Role = 'viewer' | 'operator' | 'admin';
-
-/** Where an agent stands with its configuration. */
-export interface Standing {
-  state: ConfigState;
-  config: string | null;
-  revision: number | null;
-  /** The assignment it has its configuration from. */
-  assignment: string | null;
-  /** Whether it is pinned to it instead. */
-  override: boolean;
-  reason: string | null;
-}
-
-export interface AgentSummary {
-  instance_uid: string;
-  name: string | null;
-  namespace: string | null;
-  version: string | null;
-  instance_id: string | null;
-  host: string | null;
-  os: string | null;
-  state: AgentState;
-  transport: string | null;
-  peer_address: string | null;
-  connected_since: string | null;
-  last_seen: string | null;
-  healthy: boolean | null;
-  health_status: string | null;
-  remote_config: { status: string; error: string | null } | null;
-  capabilities: string[];
-  replaced_by: string | null;
-  replaces: string | null;
-  labels: Record<string, string>;
-  config: Standing;
-}
-
-/** A reported attribute; `type` says how the agent typed it, `value` is its JSON form (int as decimal text, bytes as base64). */
-export interface Attribute {
-  key: string;
-  type: string;
-  value: unknown;
-}
-
-export interface Health {
-  healthy: boolean;
-  status?: string | null;
-  last_error?: string | null;
-  start_time?: string | null;
-  status_time?: string | null;
-  attributes?: Attribute[];
-  components?: Record<string, Health>;
-}
-
-export interface ConfigFile {
-  name: string;
-  content_type: string | null;
-  body: string;
-  redacted: boolean;
-  encoding: 'utf8' | 'base64';
-}
-
-export interface AgentDetail extends AgentSummary {
-  description: { identifying: Attribute[]; non_identifying: Attribute[] } | null;
-  /** Decimal text: 64 bits do not fit a JSON number. */
-  capability_bits: string;
-  unknown_capability_bits: string;
-  health: Health | null;
-  effective_config: { files: ConfigFile[]; hash: string | null } | null;
-  components: { hash: string | null; tree: unknown } | null;
-  package_statuses: unknown;
-  connection_settings_status: unknown;
-  custom_capabilities: string[];
-  remote_config_status: { hash: string | null; status: string; error: string | null } | null;
-  sequence_num: number | null;
-  enrolled_at: string | null;
-  credential: { id: number; label: string } | null;
-  first_seen: string | null;
-  offered: { config: string; revision: number; hash: string; files: ConfigFile[] } | null;
-  /** Values that the agent runs otherwise than they were offered. */
-  drift: { path: string; offered: string; effective: string | null }[] | null;
-}
-
-/** An assignment of a configuration to the agents that match a selector, and how far it is. */
-/** How a rollout proceeds. Omitted fields keep the assignment's value or the default. */
-export interface Strategy {
-  soak_seconds?: number;
-  later_soak_seconds?: number;
-  stages?: number[];
-  canary?: string;
-  approval?: string;
-  failure_budget?: string;
-  on_failure?: string;
-  telemetry_gate?: boolean;
-}
-
-export interface Stage {
-  number: number;
-  phase: 'applying' | 'soaking' | 'verifying' | 'awaiting approval' | null;
-  soak_ends_at: string | null;
-  failures: number;
-  failures_allowed: number;
-  telemetry_agents: number;
-  reverted: number;
-  not_reverted: number;
-}
-
-export interface Assignment {
-  id: string;
-  config: string;
-  kind?: 'config' | 'package' | 'opamp' | 'telemetry' | 'other';
-  /** The package version that `revision` stands for. */
-  version?: string | null;
-  selector: string;
-  priority: number;
-  state: 'rolling' | 'paused' | 'done' | 'aborted' | 'clearing' | 'rolling back' | 'rolled back';
-  /** Where it leads to, or has led to. */
-  revision: number;
-  /** What everybody who matches gets who is not yet released. */
-  settled_revision: number | null;
-  batch_percent: number;
-  /** The batch size of the current or last rollout; `batch_percent` is the default for the next one. */
-  rollout_batch_percent?: number | null;
-  /** The stored defaults, and what is in effect for the current or last rollout. */
-  strategy?: Strategy;
-  rollout_strategy?: Strategy | null;
-  stage?: Stage | null;
-  /** How many of `progress.applied` are unhealthy. */
-  unhealthy?: number;
-  pause: { kind: 'failed' | 'health lost' | 'no answer' | 'left' | 'restart loop' | 'disconnected' | 'telemetry' | 'no canary' | 'operator'; agent: string | null; agent_name?: string | null; host?: string | null; text: string } | null;
-  progress: {
-    matched: number; eligible: number; released: number; applied: number; applying: number; failed: number; waiting: number; offline: number;
-    incapable: number; outranked: number;
-  };
-  created_by: string;
-  created_at: string;
-  updated_at: string;
-}
-
-export type AgentPage = Page<AgentSummary>;
-
-export interface Overview {
-  version: string;
-  uptime_seconds: number;
-  agents: { connected: number; silent: number; disconnected: number; unhealthy: number; total: number };
-  ca_fingerprint: string | null;
-  opamp_endpoint: string | null;
-  public_url: string | null;
-  config?: Record<'in_sync' | 'offered' | 'applying' | 'failed' | 'drifted' | 'not_configurable' | 'unmanaged', number>;
-  rollouts?: Assignment[];
-  versions?: { name: string | null; version: string | null; agents: number }[];
-  failures?: { error: string; agents: number; example: string }[];
-}
-
-/** A page of a list. */
-export interface Page<T> {
-  items: T[];
-  next_cursor: string | null;
-  total: number;
-}
+export type ConfigState = Schema['ConfigState'];
+export type Role = Schema['Role'];
+export type Standing = Schema['AgentConfig'];
+export type AgentSummary = Schema['AgentSummary'];
+export type Attribute = Schema['Attribute'];
+export type Health = Schema['Health'];
+export type ConfigFile = Schema['ConfigFile'];
+export type AgentDetail = Schema['AgentDetail'];
+export type Strategy = Schema['RolloutStrategy'];
+export type Stage = Schema['RolloutStage'];
+/** The overview's rollouts lack the fields that AssignmentStatus adds. */
+export type Assignment = Schema['Assignment'] & Partial<Schema['AssignmentStatus']>;
+export type AgentPage = Schema['AgentPage'];
+export type Overview = Schema['Overview'];
 
 /** A thing that can change, with the version to send back when changing it. */
 export interface Tagged<T> {
@@ -172,19 +25,8 @@ export interface Tagged<T> {
   status: number;
 }
 
-/** An enrolment token just made; its text is in this answer and nowhere else. */
-export interface CreatedToken {
-  id: string;
-  label: string;
-  expires_at: string | null;
-  token: string;
-}
-
-export interface Session {
-  user: { name: string; role: Role };
-  csrf: string;
-  expires_at: string;
-}
+export type CreatedToken = Schema['CreatedToken'];
+export type Session = Schema['Session'];
 
 /** What went wrong with a call. `status` 0 means that no answer came at all. */
 export class ApiError extends Error {
@@ -251,7 +93,7 @@ export class Api {
   }
 
   /** The keys of attributes and labels that some agent has. */
-  attributeKeys(): Promise<{ items: string[] }> {
+  attributeKeys(): Promise<Schema['AttributeKeys']> {
     return this.#call('GET', '/agents/attribute-keys?limit=500');
   }
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { planCommand, rollCommand, setCommand, takenOver, type Preview, type PreviewAgent } from './assignments';
 
-const row = (outcome: PreviewAgent['outcome'], now: PreviewAgent['now'] = null): PreviewAgent => ({ instance_uid: 'u', name: null, host: null, connection: 'connected', reason: null, outcome, now });
+const row = (outcome: PreviewAgent['outcome'], now: PreviewAgent['now'] = null): PreviewAgent => ({ instance_uid: 'u', name: null, host: null, connection: 'connected', reason: null, state: null, outcome, now });
 
 test('what agents are given now is told by revision, with the assignments that give it', () => {
   const preview = { agents: [row('gets', { config: 'node', revision: 1 }), row('offline', { config: 'node', revision: 1 }), row('gets', { config: 'java', revision: 2 }), row('gets'), row('outranked', { config: 'node', revision: 1 })] } as Preview;

@@ -1,76 +1,17 @@
 // Assignments as the API has them: calls, the preview, and the commands that do the same.
-import { api, type AgentState, type Assignment, type Page, type Strategy, type Tagged } from './api';
+import { api, type Assignment, type Strategy, type Tagged } from './api';
+import type { Schema } from './openapi';
 import { shellQuote } from './shell';
 import { strategyFlags } from './strategy';
 
 /** What is to be assigned; a plan becomes an assignment when it is sent. */
-export interface Plan {
-  config: string;
-  /** null: the latest when it is sent. */
-  revision: number | null;
-  selector: string;
-  priority: number;
-  batch_percent: number;
-  strategy?: Strategy;
-}
+export type Plan = Schema['NewAssignment'] & { revision: number | null; priority: number; batch_percent: number };
 
-export interface PreviewAgent {
-  instance_uid: string;
-  name: string | null;
-  host: string | null;
-  connection: AgentState;
-  outcome: 'gets' | 'has it' | 'offline' | 'not configurable' | 'outranked' | 'overridden';
-  reason: string | null;
-  /** What it is given now. */
-  now: { config: string; revision: number } | null;
-  /** How it stands with that; an older server does not say. */
-  state?: string | null;
-}
-
-/** What a change deletes, stops or withholds. `detail` is the resource or the reason. */
-export type Impact = Record<'deleted_resources' | 'stopped_collectors' | 'withheld', {
-  total: number;
-  items: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { connected: boolean; detail: string })[];
-}>;
-
-export interface Preview {
-  impact?: Impact;
-  matched: number;
-  /** Would be given the revision; of those `changes` do not have it yet, and of those `offline` get it when they connect. */
-  gets: number;
-  changes: number;
-  offline: number;
-  incapable: number;
-  outranked: number;
-  overridden: number;
-  batches: number;
-  /** Agents per stage. */
-  stages?: number[];
-  agents: PreviewAgent[];
-  missing_components?: { total: number; unchecked: number; agents: (Pick<PreviewAgent, 'instance_uid' | 'name' | 'host'> & { components: string[] })[] };
-  total: number;
-}
-
-export interface AssignedAgent {
-  instance_uid: string;
-  name: string | null;
-  host: string | null;
-  connection: AgentState;
-  state: string;
-  revision: number | null;
-  error: string | null;
-  released: boolean;
-}
-
-/** A package or connection assignment as it applies to one agent. */
-export interface AgentAssignment {
-  assignment: string;
-  config: string;
-  revision: number | null;
-  version: string | null;
-  state: string;
-  reason: string | null;
-}
+export type PreviewAgent = Schema['PreviewAgent'];
+export type Impact = Schema['Impact'];
+export type Preview = Schema['ImpactPreview'];
+export type AssignedAgent = Schema['AssignedAgent'];
+export type AgentAssignment = Schema['AgentAssignment'];
 
 /** What agents that would be given the plan's revision are given now, the most frequent first, with the assignments that
  * give it. */
@@ -97,7 +38,7 @@ const path = (id: string): string => `/assignments/${encodeURIComponent(id)}`;
 const body = ({ config, revision, selector, priority, batch_percent, strategy }: Plan) => ({ config, ...(revision === null ? {} : { revision }), selector, priority, batch_percent, strategy });
 
 export const assignments = {
-  list: (filter: Record<string, string>): Promise<Page<Assignment>> => api.get(`/assignments?${new URLSearchParams(filter)}`),
+  list: (filter: Record<string, string>): Promise<Schema['AssignmentPage']> => api.get(`/assignments?${new URLSearchParams(filter)}`),
   get: (id: string): Promise<Tagged<Assignment>> => api.tagged(path(id)),
   create: (plan: Plan): Promise<Tagged<Assignment>> => api.write('POST', '/assignments', body(plan)),
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
@@ -105,8 +46,8 @@ export const assignments = {
   previewClear: (id: string): Promise<Impact> => api.get(`${path(id)}/clear-preview`),
   previewPin: async (uid: string, config: string, revision: number): Promise<Impact> =>
     (await api.write<Impact>('POST', `/agents/${encodeURIComponent(uid)}/config/preview`, { config, revision })).value,
-  agents: (id: string, state: string): Promise<Page<AssignedAgent>> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
-  ofAgent: (uid: string): Promise<{ items: AgentAssignment[] }> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
+  agents: (id: string, state: string): Promise<Schema['AssignedPage']> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
+  ofAgent: (uid: string): Promise<Schema['AgentAssignmentList']> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
   change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
   roll: (id: string, revision: number, batchPercent: number, strategy?: Strategy): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent, strategy }),

@@ -1,23 +1,15 @@
 // The audit trail as the API has it, and its entries in words.
-import { api, type Page } from './api';
+import { api } from './api';
+import type { Schema } from './openapi';
 import { configHref, hostHref } from './router.svelte';
 import { absolute } from './time';
 
-export interface AuditItem {
-  id: string;
-  at: string;
-  actor: { kind: 'user' | 'token' | 'system'; name: string };
-  address: string;
-  action: string;
-  object: string;
-  before: unknown;
-  after: unknown;
-}
+export type AuditItem = Schema['AuditItem'];
 
 export const FILTERS = ['actor', 'action', 'object', 'since', 'until'] as const;
 
 export const audit = {
-  list: (filter: Record<string, string>): Promise<Page<AuditItem>> => api.get(`/audit?${new URLSearchParams(Object.entries(filter).filter(([, value]) => value))}`),
+  list: (filter: Record<string, string>): Promise<Schema['AuditPage']> => api.get(`/audit?${new URLSearchParams(Object.entries(filter).filter(([, value]) => value))}`),
 };
 
 /** The page of the console for the object of an entry; null when it has none. */

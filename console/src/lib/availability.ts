@@ -1,41 +1,22 @@
 // Client for failover, fencing, drain and replica placement.
 import { api } from './api';
 import { hostPath } from './hosts';
+import type { Schema } from './openapi';
 import { servicePath } from './services';
 
-export interface UnresponsiveHost {
-  id: string;
-  name: string;
-  state: 'silent' | 'offline' | 'held' | 'failed_over';
-  failover_at: string | null;
-}
-
-export interface DrainItem {
-  project: string;
-  service: string;
-  number: number;
-  action: 'move' | 'restart' | 'stay';
-  reason: string | null;
-  running: boolean;
-}
-
-export interface PlacedReplica {
-  id: string;
-  number: number;
-  host: string;
-  reason: string;
-  pinned_by: string | null;
-}
+export type UnresponsiveHost = Schema['HostOutage'];
+export type DrainItem = Schema['DrainItem'];
+export type PlacedReplica = Schema['ReplicaPlacement'];
 
 export const availability = {
-  failover: () => api.get<{ held_until: string | null; hosts: UnresponsiveHost[] }>('/failover'),
+  failover: () => api.get<Schema['Failover']>('/failover'),
   failOverNow: (host: string) => api.write('POST', `${hostPath(host)}/failover`),
   fence: (host: string, project: string, emptyVolumes: boolean) => api.write('POST', `${hostPath(host)}/fence`, { project: project || null, empty_volumes: emptyVolumes }),
-  drainStatus: (host: string) => api.get<{ drained: boolean; items: DrainItem[] }>(`${hostPath(host)}/drain`),
+  drainStatus: (host: string) => api.get<Schema['Drain']>(`${hostPath(host)}/drain`),
   drain: (host: string, stop: boolean) => api.write('POST', `${hostPath(host)}/drain`, { stop }),
   undrain: (host: string) => api.write('POST', `${hostPath(host)}/undrain`),
   placement: (project: string, service: string) =>
-    api.get<{ replicas: PlacedReplica[]; refusals: Record<string, string> }>(`${servicePath(project, service)}/placement`),
+    api.get<Schema['ServicePlacement']>(`${servicePath(project, service)}/placement`),
 };
 
 /** The time left as "1:05", never negative. */

@@ -1,6 +1,7 @@
 // What is done to many agents at once: who is meant, and the calls.
 import { api, type AgentSummary } from './api';
 import { apiQuery, isSelectorOnly, type AgentQuery } from './agent-query';
+import type { Schema } from './openapi';
 import { shellQuote } from './shell';
 
 /** Either agents that were marked one by one, or all that a list's filters match. */
@@ -28,10 +29,10 @@ async function uidsOf(chosen: Chosen): Promise<string[]> {
   return found.map((agent) => agent.instance_uid);
 }
 
-export async function labelAgents(chosen: Chosen, set: Record<string, string>, remove: string[]): Promise<{ matched: number; changed: number }> {
+export async function labelAgents(chosen: Chosen, set: Record<string, string>, remove: string[]): Promise<Schema['LabelOutcome']> {
   const selector = selectorOf(chosen);
   const who = selector === null ? { agents: await uidsOf(chosen) } : { selector };
-  return (await api.write<{ matched: number; changed: number }>('POST', '/labels', { ...who, set, remove })).value;
+  return (await api.write<Schema['LabelOutcome']>('POST', '/labels', { ...who, set, remove })).value;
 }
 
 const KEY = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/;

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { detail, summary } from '../testing/agents';
 import { knownFrom, suggest } from './complete';
 
-const attributes = [{ key: 'zone', type: 'string', value: 'eu 1' }, { key: 'pid', type: 'int', value: '7' }];
+const attributes = [{ key: 'zone', type: 'string' as const, value: 'eu 1' }, { key: 'pid', type: 'int' as const, value: '7' }];
 const known = knownFrom([summary({ labels: { env: 'prod' } }), summary({ labels: { env: 'staging' } })], [detail({ description: { identifying: attributes, non_identifying: [] } })]);
 const texts = (text: string): string[] => suggest(known, text).map((one) => one.text);
 

@@ -28,6 +28,6 @@ test('supplied inputs are not missing', () => {
 });
 
 test('secrets come from the suggested command, even when the file is invalid', () => {
-  const plan = { project: 'shop', services: [], warnings: [], refusals: ['run `muster secrets set shop/db`.'], text: [] };
+  const plan = { project: 'shop', services: [], destructive: [], warnings: [], refusals: ['run `muster secrets set shop/db`.'], text: [] };
   expect(missingInputs('a: [', NOTHING, { ...refused([]), plan }).secrets).toEqual(['db']);
 });

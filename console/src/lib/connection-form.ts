@@ -60,7 +60,7 @@ function parse({ type, label }: Field, text: string): unknown {
 }
 
 export function destinationForm(name: string, destination: Destination = {}): DestinationForm {
-  const at = (path: string): unknown => path.split('.').reduce<unknown>((node, key) => (node as Destination | null)?.[key], destination);
+  const at = (path: string): unknown => path.split('.').reduce<unknown>((node, key) => (node as Record<string, unknown> | null)?.[key], destination);
   return { name, values: Object.fromEntries(FIELDS.map(({ path }) => [path, format(at(path))])) };
 }
 
@@ -71,7 +71,7 @@ export function toForm(kind: ConnectionKind, settings: Settings = {}): Destinati
 }
 
 function toDestination({ values }: DestinationForm): Destination {
-  const destination: Destination = {};
+  const destination: Record<string, unknown> = {};
   for (const field of FIELDS) {
     const text = values[field.path] ?? '';
     if (text.trim() === '') continue;

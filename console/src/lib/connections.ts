@@ -1,25 +1,17 @@
 // Client for /connections. Connection settings are rolled out as assignments of "connection/NAME".
 import { api } from './api';
+import type { Schema } from './openapi';
 
-export const KINDS = { opamp: 'OpAMP connection', telemetry: 'Own telemetry', other: 'Other connections' };
-export type ConnectionKind = keyof typeof KINDS;
-export type Destination = { endpoint?: string | null } & Record<string, unknown>;
-export type Settings = Partial<Record<'opamp' | 'own_metrics' | 'own_traces' | 'own_logs', Destination | null>> & { other_connections?: Record<string, Destination> };
-
-export interface ConnectionProfile {
-  name: string;
-  kind: ConnectionKind;
-  revision: number;
-  author: string;
-  updated_at: string;
-  assignments: number;
-  settings: Settings;
-}
+export const KINDS: Record<ConnectionKind, string> = { opamp: 'OpAMP connection', telemetry: 'Own telemetry', other: 'Other connections' };
+export type ConnectionKind = Schema['ConnectionKind'];
+export type Destination = Schema['Destination'];
+export type Settings = Schema['ConnectionSettings'];
+export type ConnectionProfile = Schema['ConnectionProfile'];
 
 export const connectionPath = (name: string): string => `/connections/${encodeURIComponent(name)}`;
 
 export const connections = {
-  list: () => api.get<{ items: ConnectionProfile[] }>('/connections'),
+  list: () => api.get<Schema['ConnectionList']>('/connections'),
   get: (name: string, revision: number | null) => api.get<ConnectionProfile>(`${connectionPath(name)}${revision ? `?revision=${revision}` : ''}`),
   save: (name: string, settings: Settings) => api.write('PUT', connectionPath(name), settings),
   remove: (name: string) => api.write('DELETE', connectionPath(name)),

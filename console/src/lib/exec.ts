@@ -1,4 +1,5 @@
 // One exec session over the stream WebSocket of a service: JSON control messages, and binary input and output.
+import type { Schema } from './openapi';
 
 export interface ExecRequest {
   replica?: number;
@@ -12,7 +13,7 @@ export interface Size {
   rows: number;
 }
 
-export type ExecEvent = { type: 'opened'; replica: string; host: string } | { type: 'exit'; code: number } | { type: 'error'; status: number; message: string };
+export type ExecEvent = Schema['StreamEvent'];
 
 /** Input is split well below the server's limit of 1 MiB per message. */
 const MAX_INPUT = 64 * 1024;

@@ -14,6 +14,6 @@ test('what the agent did itself is told in words, what others did by its action'
 test('a message is told by the parts that are its own', () => {
   expect(partsOf(message)).toBe('a heartbeat');
   expect(partsOf({ ...message, direction: 'to agent' })).toBe('an acknowledgement');
-  expect(partsOf({ ...message, body: { ...message.body, health: {}, effective_config: {} } })).toBe('health, effective_config');
+  expect(partsOf({ ...message, body: { ...(message.body as object), health: {}, effective_config: {} } })).toBe('health, effective_config');
   expect(partsOf({ ...message, body: null })).toBe('too large to capture');
 });

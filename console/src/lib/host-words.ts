@@ -141,10 +141,10 @@ export function whyNotRemove(host: Host): string | null {
 /** The command that makes the same change to a host as it is. */
 export function setCommand(host: Host, change: HostChange): string {
   const words = [`muster hosts set ${shellQuote(host.name)}`];
-  if (change.name !== undefined) words.push(`--name ${shellQuote(change.name)}`);
-  if (change.mode !== undefined) words.push(change.mode === 'cordoned' ? '--cordon' : '--uncordon');
-  if (change.adopting !== undefined) words.push(`--adopting=${change.adopting}`);
-  if (change.labels !== undefined) {
+  if (typeof change.name === 'string') words.push(`--name ${shellQuote(change.name)}`);
+  if (change.mode) words.push(change.mode === 'cordoned' ? '--cordon' : '--uncordon');
+  if (typeof change.adopting === 'boolean') words.push(`--adopting=${change.adopting}`);
+  if (change.labels) {
     for (const [key, value] of Object.entries(change.labels)) if (host.labels[key] !== value) words.push(`-l ${shellQuote(`${key}=${value}`)}`);
     for (const key of Object.keys(host.labels)) if (!(key in change.labels)) words.push(`-l ${shellQuote(`${key}-`)}`);
   }

@@ -1,14 +1,7 @@
 // Lines of replicas in the order of time: the newest so many are kept, and one that comes twice through a stream that was
 // opened again is kept once.
-export interface LogLine {
-  /** RFC 3339 with microseconds. */
-  at: string;
-  /** The replica as `web-1`. */
-  replica: string;
-  host: string;
-  stream: string;
-  text: string;
-}
+import type { Schema } from './openapi';
+export type LogLine = Schema['LogLine'];
 
 export interface KeptLine extends LogLine {
   id: number;

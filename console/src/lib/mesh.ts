@@ -1,37 +1,12 @@
 // Client for /mesh: the WireGuard links between hosts.
 import { api } from './api';
+import type { Schema } from './openapi';
 
-export interface MeshLink {
-  peer_id: string;
-  peer: string;
-  state: string;
-  endpoint: string | null;
-  rtt_ms: number | null;
-  rx_bytes: number;
-  tx_bytes: number;
-  problem: string | null;
-}
-
-/** Overrides; null means automatic. */
-export interface MeshSettings {
-  endpoint: string | null;
-  mtu: number | null;
-}
-
-export interface MeshHost {
-  id: string;
-  name: string;
-  address: string;
-  public_key: string;
-  state: string;
-  backend: string | null;
-  problems: string[];
-  settings: MeshSettings;
-  networks: { name: string; subnet: string; mesh_subnet: string | null }[];
-  links: MeshLink[];
-}
+export type MeshLink = Schema['MeshLink'];
+export type MeshSettings = Schema['MeshSettings'];
+export type MeshHost = Schema['MeshHost'];
 
 export const mesh = {
-  get: () => api.get<{ range: string; mtu: number; hosts: MeshHost[] }>('/mesh'),
+  get: () => api.get<Schema['Mesh']>('/mesh'),
   configure: (host: string, settings: MeshSettings) => api.write('PUT', `/mesh/hosts/${encodeURIComponent(host)}`, settings),
 };

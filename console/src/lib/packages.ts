@@ -1,22 +1,10 @@
 // Client for /packages. Packages are rolled out as assignments of "package/NAME".
 import { api } from './api';
+import type { Schema } from './openapi';
 import { base64 } from './services';
 
-export interface PackageVersion {
-  version: string;
-  revision: number;
-  author: string;
-  created_at: string;
-  files: { platform: string; size: number; sha256: string; signed: boolean }[];
-}
-
-export interface Package {
-  name: string;
-  type: 'top-level' | 'addon';
-  assignments: number;
-  /** Newest first. */
-  versions: PackageVersion[];
-}
+export type PackageVersion = Schema['PackageVersion'];
+export type Package = Schema['Package'];
 
 export interface Upload extends Pick<Package, 'name' | 'type'> {
   version: string;
@@ -27,7 +15,7 @@ export const packagePath = (name: string): string => `/packages/${encodeURICompo
 const versionPath = (name: string, version: string): string => `${packagePath(name)}/versions/${encodeURIComponent(version)}`;
 
 export const packages = {
-  list: () => api.get<{ items: Package[] }>('/packages'),
+  list: () => api.get<Schema['PackageList']>('/packages'),
   get: (name: string) => api.get<Package>(packagePath(name)),
   remove: (name: string) => api.write('DELETE', packagePath(name)),
   removeVersion: (name: string, version: string) => api.write('DELETE', versionPath(name, version)),

@@ -1,34 +1,11 @@
 // A Collector's pipelines as the API describes them, and what the graph says about each component.
+import type { Schema } from './openapi';
 import { compact } from './text';
 
-export interface Health {
-  healthy: boolean;
-  status: string;
-  error: string | null;
-}
-
-export interface PipelineNode {
-  id: string;
-  kind: 'receiver' | 'processor' | 'exporter' | 'connector';
-  change: string | null;
-  health: Health | null;
-  throughput: Record<'accepted' | 'refused' | 'sent' | 'failed' | 'queued', number> | null;
-}
-
-export interface Pipeline {
-  name: string;
-  signal: string;
-  change: string | null;
-  health: Health | null;
-  receivers: PipelineNode[];
-  processors: PipelineNode[];
-  exporters: PipelineNode[];
-}
-
-export interface Graph {
-  pipelines: Pipeline[];
-  metrics_at: string | null;
-}
+export type Health = Schema['PipelineHealth'];
+export type PipelineNode = Schema['PipelineNode'];
+export type Pipeline = Schema['Pipeline'];
+export type Graph = Schema['PipelineGraph'];
 
 export type Role = 'receivers' | 'processors' | 'exporters';
 

@@ -7,7 +7,7 @@ import type { Plan } from './services';
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 const given = { variables: {}, files: {} };
-const plan = (project: string): Plan => ({ project, services: [], warnings: [], refusals: [], text: [] });
+const plan = (project: string): Plan => ({ project, services: [], destructive: [], warnings: [], refusals: [], text: [] });
 
 test('letters in a row are one question, and an older answer is dropped', async () => {
   const answers: ((plan: Plan) => void)[] = [];

@@ -49,12 +49,12 @@ test('the way back is what everybody had, else the revision before, else none', 
 
 test('a pause says since when, why, and which agent on which host', () => {
   const at = Date.parse('2026-11-30T03:14:20.000Z');
-  const paused = (pause: object) => assignment({ state: 'paused', pause: { kind: 'failed', agent: 'u', text: 't', ...pause } });
+  const paused = (pause: object) => assignment({ state: 'paused', pause: { kind: 'failed', agent: 'u', agent_name: null, host: null, text: 't', ...pause } });
   expect(pauseTitle(paused({}), at)).toBe('Paused automatically 20 s ago: 1 agent failed.');
   expect(pauseTitle(paused({ kind: 'health lost' }), at)).toBe('Paused automatically 20 s ago: an agent became unhealthy.');
   expect(pauseTitle(paused({ kind: 'operator', agent: null }), at)).toBe('Paused by an operator 20 s ago.');
   expect(pausedAt({ kind: 'failed', agent: 'u', text: 't', agent_name: 'otelcol', host: 'edge-08' })).toBe('otelcol on edge-08');
-  expect(pausedAt({ kind: 'failed', agent: 'u', text: 't' })).toBe('that agent');
+  expect(pausedAt({ kind: 'failed', agent: 'u', text: 't', agent_name: null, host: null })).toBe('that agent');
 });
 
 test('batches are told by their place while they go out', () => {

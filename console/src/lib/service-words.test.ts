@@ -50,7 +50,7 @@ test('a deployment and what it does to a service', () => {
 
 test('the button of a plan says its reach', () => {
   const one = (change: PlannedService['change'], hosts: string[]): PlannedService => ({ name: change, change, changes: [], replicas_before: 1, replicas_after: 1, update: '', hosts });
-  const plan = (...services: PlannedService[]): Plan => ({ project: 'shop', services, warnings: [], refusals: [], text: [] });
+  const plan = (...services: PlannedService[]): Plan => ({ project: 'shop', services, destructive: [], warnings: [], refusals: [], text: [] });
   expect(deployWords(plan(one('new', ['a', 'b']), one('changed', ['b']), one('unchanged', ['c'])))).toBe('Deploy 2 services to 2 hosts');
   expect(deployWords(plan(one('new', ['a']), one('removed', [])))).toBe('Deploy 1 service to 1 host, remove 1');
   expect(deployWords(plan(one('removed', []), one('removed', [])))).toBe('Remove 2 services');

@@ -1,151 +1,24 @@
 // Projects, services, deployments, secrets and registries as the API has them: shapes and calls. Pages hold no addresses of calls.
 import { api, type Tagged } from './api';
+import type { Schema } from './openapi';
 
-export interface Replica {
-  id: string;
-  /** Its container's name. */
-  name: string;
-  project: string;
-  service: string;
-  number: number;
-  state: 'starting' | 'healthy' | 'running' | 'completed' | 'unhealthy' | 'stopped' | 'failed' | 'stranded' | 'replaced';
-  phase: 'starting' | 'serving' | 'draining' | 'removing';
-  /** The host's name. */
-  host: string;
-  /** Whether its host is connected: else all this is as it was last. */
-  host_online: boolean;
-  release: number;
-  container: string | null;
-  addresses: string[];
-  restarts: number;
-  started_at: string | null;
-  exit_code: number | null;
-  reason: string | null;
-  /** What it printed last when it failed. */
-  last_lines: string[];
-}
-
-export interface Service {
-  id: string;
-  project: string;
-  name: string;
-  state: 'healthy' | 'running' | 'completed' | 'degraded' | 'failed' | 'stranded' | 'updating' | 'stopped';
-  image: string;
-  /** The number of the release that it runs; null: none yet. */
-  release: number | null;
-  wanted: number;
-  ready: number;
-  /** Why fewer are ready than wanted, as far as that is known. */
-  waits_for: string | null;
-  /** As `8080/tcp → 80`. */
-  ports: string[];
-  /** Names of the volumes that its replicas share. */
-  volumes: string[];
-  replicas: Replica[];
-}
-
-export interface DeployedService {
-  name: string;
-  from: number | null;
-  /** null: it is removed. */
-  to: number | null;
-  state: 'waiting' | 'done' | 'failed';
-  reason: string | null;
-  waits_for: string | null;
-  ready: number;
-  wanted: number;
-}
-
-export interface Deployment {
-  id: string;
-  project: string;
-  state: 'running' | 'rolling back' | 'done' | 'rolled back' | 'superseded';
-  reason: string | null;
-  services: DeployedService[];
-  created_by: string;
-  message: string;
-  created_at: string;
-  finished_at: string | null;
-}
-
-export interface Project {
-  name: string;
-  services: Service[];
-  /** The one that is under way. */
-  deployment: Deployment | null;
-  volumes: { name: string; host: string; used: boolean }[];
-  created_at: string;
-}
-
-export interface Release {
-  number: number;
-  image: string;
-  current: boolean;
-  /** Whether a deployment brought the service to it. */
-  served: boolean;
-  author: string;
-  message: string;
-  created_at: string;
-  /** What is another than in the release before. */
-  changes: string[];
-}
-
-export interface PlannedService {
-  name: string;
-  change: 'new' | 'changed' | 'scaled' | 'unchanged' | 'removed';
-  changes: string[];
-  replicas_before: number;
-  replicas_after: number;
-  update: string;
-  hosts: string[];
-}
-
-export interface Plan {
-  project: string;
-  /** Volumes that start empty, files that are deleted and foreign containers that are stopped. */
-  destructive?: string[];
-  services: PlannedService[];
-  warnings: string[];
-  /** Why it would not begin; empty: it would. */
-  refusals: string[];
-  text: string[];
-}
+export type Replica = Schema['Replica'];
+export type Service = Schema['Service'];
+export type DeployedService = Schema['DeployedService'];
+export type Deployment = Schema['Deployment'];
+export type Project = Schema['Project'];
+export type Release = Schema['Release'];
+export type PlannedService = Schema['PlannedService'];
+export type Plan = Schema['Plan'];
 
 /** What is deployed: Compose files and what they refer to. */
-export interface Wish {
-  files: { name: string; text: string }[];
-  variables: Record<string, string>;
-  env_files: Record<string, string>;
-  /** Contents by path, in base64. */
-  secret_files: Record<string, string>;
-  config_files: Record<string, string>;
-  message: string;
-  force: boolean;
-  allow_host_access: boolean;
-}
+export type Wish = Required<Pick<
+  Schema['Deploy'], 'files' | 'variables' | 'env_files' | 'secret_files' | 'config_files' | 'message' | 'force' | 'allow_host_access'
+>>;
 
-export interface ProjectSecret {
-  name: string;
-  version: number;
-  size_bytes: number;
-  used_by: string[];
-  created_by: string;
-  created_at: string;
-}
-
-/** The hosts and projects that get a registry's credential. */
-export interface RegistryGrant {
-  registry: string;
-  hosts: string[];
-  projects: string[];
-}
-
-export interface Registry {
-  registry: string;
-  username: string;
-  created_by: string;
-  created_at: string;
-}
+export type ProjectSecret = Schema['Secret'];
+export type RegistryGrant = Schema['RegistryGrant'];
+export type Registry = Schema['Registry'];
 
 type Items<T> = { items: T[] };
 const part = encodeURIComponent;
@@ -168,7 +41,7 @@ export const services = {
     api.write('POST', `${servicePath(project, name)}/rollback`, { to, message }),
   remove: (project: string, name: string): Promise<Tagged<Deployment | undefined>> => api.write('DELETE', servicePath(project, name)),
   removeProject: (name: string, volumes: boolean): Promise<Tagged<Deployment | undefined>> => api.write('DELETE', `${projectPath(name)}${volumes ? '?volumes=true' : ''}`),
-  deployments: (query: { project?: string; before?: string; limit?: string }): Promise<{ items: Deployment[]; next: string | null }> =>
+  deployments: (query: { project?: string; before?: string; limit?: string }): Promise<Schema['DeploymentList']> =>
     api.get(`/deployments?${new URLSearchParams(Object.entries(query).filter(([, value]) => value !== ''))}`),
   deployment: (id: string): Promise<Deployment> => api.get(deploymentPath(id)),
   abort: (id: string): Promise<Tagged<Deployment>> => api.write('POST', `${deploymentPath(id)}/abort`),

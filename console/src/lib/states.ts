@@ -1,6 +1,7 @@
 // The words for every state, with the shape and tone each is drawn in. The words are those of the API and the command
 // line; a state is never shown by colour alone, and red is kept for "a person must act".
 import type { AgentSummary } from './api';
+import type { Schema } from './openapi';
 
 export type Shape = 'disc' | 'half' | 'ring' | 'diamond' | 'check' | 'cross' | 'dash' | 'arrow' | 'barred';
 export type Tone = 'ok' | 'warn' | 'bad' | 'idle' | 'info';
@@ -13,11 +14,10 @@ export interface Mark {
   means: string;
 }
 
-const AGENT: Record<string, Mark> = {
+const AGENT: Record<Schema['ConnectionState'], Mark> = {
   connected: { word: 'connected', shape: 'disc', tone: 'ok', means: 'reporting on time' },
   silent: { word: 'silent', shape: 'half', tone: 'warn', means: 'connected, but its heartbeat is overdue' },
   disconnected: { word: 'disconnected', shape: 'ring', tone: 'idle', means: 'the connection has ended' },
-  'pending approval': { word: 'pending approval', shape: 'diamond', tone: 'info', means: 'waiting for operator approval' },
 };
 
 const HEALTH: Record<string, Mark> = {
@@ -26,7 +26,7 @@ const HEALTH: Record<string, Mark> = {
   unknown: { word: 'unknown', shape: 'dash', tone: 'idle', means: 'the agent reports no health' },
 };
 
-const CONFIG: Record<string, Mark> = {
+const CONFIG: Record<Schema['ConfigState'], Mark> = {
   'in sync': { word: 'in sync', shape: 'check', tone: 'ok', means: 'running the assigned configuration' },
   offered: { word: 'offered', shape: 'ring', tone: 'info', means: 'configuration offered, no response yet' },
   applying: { word: 'applying', shape: 'arrow', tone: 'info', means: 'applying the offered configuration' },
@@ -41,7 +41,7 @@ const CONFIG: Record<string, Mark> = {
   },
 };
 
-const ASSIGNMENT: Record<string, Mark> = {
+const ASSIGNMENT: Record<Schema['AssignmentState'], Mark> = {
   rolling: { word: 'rolling', shape: 'arrow', tone: 'info', means: 'rolling out in batches' },
   paused: { word: 'paused', shape: 'half', tone: 'bad', means: 'on hold until resumed, aborted or rolled back' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'offered to all matching agents' },
@@ -51,17 +51,17 @@ const ASSIGNMENT: Record<string, Mark> = {
   clearing: { word: 'clearing', shape: 'arrow', tone: 'idle', means: 'clearing its configuration from agents before deletion' },
 };
 
-const OUTCOME: Record<string, Mark> = {
+const OUTCOME: Record<Schema['PreviewEffect'] | 'waiting', Mark> = {
   gets: { word: 'will update', shape: 'arrow', tone: 'info', means: 'will receive the revision' },
   'has it': { word: 'up to date', shape: 'check', tone: 'ok', means: 'already running the revision' },
   offline: { word: 'offline', shape: 'ring', tone: 'idle', means: 'will receive the revision when it connects' },
-  'not configurable': CONFIG['not configurable']!,
+  'not configurable': CONFIG['not configurable'],
   outranked: { word: 'outranked', shape: 'dash', tone: 'warn', means: 'another assignment takes precedence' },
   overridden: { word: 'overridden', shape: 'diamond', tone: 'warn', means: 'is pinned to a revision' },
   waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'waiting for its batch' },
 };
 
-const HOST: Record<string, Mark> = {
+const HOST: Record<Schema['HostState'] | Exclude<Schema['HostMode'], 'normal'> | 'adopting', Mark> = {
   online: { word: 'online', shape: 'disc', tone: 'ok', means: 'is connected' },
   offline: { word: 'offline', shape: 'ring', tone: 'bad', means: 'not connected; its containers are left running' },
   joining: { word: 'joining', shape: 'arrow', tone: 'info', means: 'has joined and not connected yet' },
@@ -71,7 +71,7 @@ const HOST: Record<string, Mark> = {
   adopting: { word: 'adopting', shape: 'half', tone: 'warn', means: 'container removal is on hold after a server restore, until confirmed' },
 };
 
-const REPLICA: Record<string, Mark> = {
+const REPLICA: Record<Schema['ReplicaStatus'], Mark> = {
   starting: { word: 'starting', shape: 'arrow', tone: 'info', means: 'being created or not ready yet' },
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'passing its health check' },
   running: { word: 'running', shape: 'check', tone: 'ok', means: 'running, with no health check' },
@@ -83,7 +83,7 @@ const REPLICA: Record<string, Mark> = {
   replaced: { word: 'replaced', shape: 'dash', tone: 'idle', means: 'on an offline host, with a replacement elsewhere' },
 };
 
-const SERVICE: Record<string, Mark> = {
+const SERVICE: Record<Schema['ServiceState'], Mark> = {
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'all desired replicas are healthy' },
   running: { word: 'running', shape: 'check', tone: 'ok', means: 'all desired replicas are running, with no health check' },
   degraded: { word: 'degraded', shape: 'half', tone: 'warn', means: 'fewer replicas are ready than desired' },
@@ -94,7 +94,7 @@ const SERVICE: Record<string, Mark> = {
   stopped: { word: 'stopped', shape: 'ring', tone: 'idle', means: 'scaled to zero' },
 };
 
-const DEPLOYMENT: Record<string, Mark> = {
+const DEPLOYMENT: Record<Schema['DeploymentState'], Mark> = {
   running: { word: 'running', shape: 'arrow', tone: 'info', means: 'in progress' },
   'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'restoring the previous releases' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'all services reached their desired state' },
@@ -102,20 +102,20 @@ const DEPLOYMENT: Record<string, Mark> = {
   superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'replaced by a later deployment' },
 };
 
-const DEPLOYED: Record<string, Mark> = {
+const DEPLOYED: Record<Schema['DeployedState'], Mark> = {
   waiting: { word: 'waiting', shape: 'dash', tone: 'idle', means: 'has not reached its desired state yet' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'reached its desired state' },
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'failed to reach its desired state' },
 };
 
-const TRUST: Record<string, Mark> = {
+const TRUST: Record<Schema['TrustState'], Mark> = {
   pending: { word: 'pending', shape: 'diamond', tone: 'warn', means: 'waiting for approval' },
   approved: { word: 'approved', shape: 'check', tone: 'ok', means: 'receives what is assigned to it' },
   rejected: { word: 'rejected', shape: 'barred', tone: 'idle', means: 'refused by an operator' },
   revoked: { word: 'revoked', shape: 'cross', tone: 'bad', means: 'its credentials are no longer accepted' },
 };
 
-const CERTIFICATE: Record<string, Mark> = {
+const CERTIFICATE: Record<Schema['CertificateState'], Mark> = {
   off: { word: 'off', shape: 'dash', tone: 'idle', means: 'served over plain HTTP' },
   pending: { word: 'pending', shape: 'arrow', tone: 'info', means: 'being ordered' },
   valid: { word: 'valid', shape: 'check', tone: 'ok', means: 'served over HTTPS' },
@@ -124,7 +124,7 @@ const CERTIFICATE: Record<string, Mark> = {
   expired: { word: 'expired', shape: 'cross', tone: 'bad', means: 'clients reject it' },
 };
 
-const MESH: Record<string, Mark> = {
+const MESH: Record<Schema['MeshHostState' | 'MeshLinkState'], Mark> = {
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'reaches its peers' },
   up: { word: 'up', shape: 'check', tone: 'ok', means: 'the peer responds' },
   connecting: { word: 'connecting', shape: 'arrow', tone: 'info', means: 'waiting for a handshake' },
@@ -136,14 +136,24 @@ const MESH: Record<string, Mark> = {
   unsupported: { word: 'unsupported', shape: 'barred', tone: 'warn', means: 'the host agent is too old for the mesh' },
 };
 
+type Look = Omit<Mark, 'word'>;
+const WAITING: Look = { shape: 'ring', tone: 'idle', means: 'waiting to start' };
+const BUSY: Look = { shape: 'arrow', tone: 'info', means: 'in progress' };
+const GOOD: Look = { shape: 'check', tone: 'ok', means: 'finished successfully' };
+const BAD: Look = { shape: 'cross', tone: 'bad', means: 'did not succeed' };
+const OMITTED: Look = { shape: 'dash', tone: 'idle', means: 'was not carried out' };
+
 /** Builds, job runs, backups, restores, upgrades and webhook deliveries share their states' names. */
-const TASK: Record<string, Mark> = Object.fromEntries(([
-  ['ring', 'idle', 'waiting to start', ['queued', 'pending']],
-  ['arrow', 'info', 'in progress', ['running', 'cancelling', 'uploading', 'verifying', 'deleting', 'copying', 'starting', 'loading', 'downloading', 'restarting']],
-  ['check', 'ok', 'finished successfully', ['succeeded', 'done', 'upgraded', 'delivered']],
-  ['cross', 'bad', 'did not succeed', ['failed', 'missing', 'timed_out', 'lost', 'rolled_back']],
-  ['dash', 'idle', 'was not carried out', ['cancelled', 'skipped', 'unchanged']],
-] as const).flatMap(([shape, tone, means, states]) => states.map((state) => [state, { word: state.replace('_', ' '), shape, tone, means }])));
+type Progress = Schema['TaskState' | 'BackupState' | 'RestoreState' | 'UpgradeState' | 'HostUpgradeState' | 'DeliveryState'] | 'cancelling';
+const PROGRESS: Record<Progress, Look> = {
+  queued: WAITING, pending: WAITING, planned: WAITING,
+  running: BUSY, cancelling: BUSY, uploading: BUSY, verifying: BUSY, deleting: BUSY, copying: BUSY, starting: BUSY, loading: BUSY,
+  downloading: BUSY, restarting: BUSY,
+  succeeded: GOOD, done: GOOD, upgraded: GOOD, delivered: GOOD,
+  failed: BAD, missing: BAD, timed_out: BAD, lost: BAD, rolled_back: BAD,
+  cancelled: OMITTED, skipped: OMITTED, unchanged: OMITTED,
+};
+const TASK = Object.fromEntries(Object.entries(PROGRESS).map(([state, look]) => [state, { word: state.replace('_', ' '), ...look }]));
 
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
@@ -155,7 +165,8 @@ export type MarkKind = keyof typeof ALL;
 
 /** The mark of a state; a word that this console does not know is shown as it came. */
 export function markOf(kind: MarkKind, word: string): Mark {
-  return ALL[kind][word] ?? { word, shape: 'dash', tone: 'idle', means: 'unrecognised state' };
+  const marks: Record<string, Mark> = ALL[kind];
+  return marks[word] ?? { word, shape: 'dash', tone: 'idle', means: 'unrecognised state' };
 }
 
 export function healthWord(healthy: boolean | null): string {

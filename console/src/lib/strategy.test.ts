@@ -14,7 +14,7 @@ test('typed options become a strategy and CLI flags', () => {
 });
 
 test('clearing a stored option sends its neutral value', () => {
-  const stored = { stages: [5], canary: 'a=b', failure_budget: '2', telemetry_gate: false, approval: 'every' };
+  const stored = { stages: [5], canary: 'a=b', failure_budget: '2', telemetry_gate: false, approval: 'every' as const };
   expect(strategyOf(formOf(stored), stored)).toEqual({});
   expect(strategyOf(formOf({}), stored)).toEqual({ stages: [], canary: '', failure_budget: '0', telemetry_gate: true, approval: 'none' });
 });

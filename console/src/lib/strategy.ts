@@ -26,7 +26,8 @@ export function changedFields(form: StrategyForm, stored: Strategy): Partial<Str
 export function strategyOf(form: StrategyForm, stored: Strategy = {}): Strategy {
   const { soak_seconds, later_soak_seconds, stages, failure_budget, telemetry_gate, ...texts } = changedFields(form, stored);
   return {
-    ...texts,
+    // The form's choices are the API's values; the server refuses any other from a URL.
+    ...(texts as Strategy),
     ...(soak_seconds && { soak_seconds: Number(soak_seconds) }),
     ...(later_soak_seconds && { later_soak_seconds: Number(later_soak_seconds) }),
     ...(stages !== undefined && { stages: stages.split(/[\s,%]+/).filter(Boolean).map(Number) }),
@@ -43,21 +44,22 @@ export function formProblem({ soak_seconds, later_soak_seconds, stages }: Strate
 
 /** The CLI flags, each with a leading space. */
 export function strategyFlags({ soak_seconds, later_soak_seconds, stages, canary, approval, failure_budget, on_failure, telemetry_gate }: Strategy = {}): string {
-  const seconds = (value?: number): string | undefined => (value === undefined ? undefined : `${value}s`);
+  const seconds = (value?: number | null): string | undefined => (typeof value === 'number' ? `${value}s` : undefined);
   const flags = {
     soak: seconds(soak_seconds), 'later-soak': seconds(later_soak_seconds), stages: stages?.join(',') || undefined, canary, approval, 'failure-budget': failure_budget, 'on-failure': on_failure,
-    'telemetry-gate': telemetry_gate === undefined ? undefined : telemetry_gate ? 'on' : 'off',
+    'telemetry-gate': typeof telemetry_gate !== 'boolean' ? undefined : telemetry_gate ? 'on' : 'off',
   };
-  return Object.entries(flags).map(([flag, value]) => (value === undefined ? '' : ` --${flag} ${shellQuote(value)}`)).join('');
+  return Object.entries(flags).map(([flag, value]) => (typeof value === 'string' ? ` --${flag} ${shellQuote(value)}` : '')).join('');
 }
 
 /** A strategy in effect, as rows of a list of facts. */
-export function strategyFacts({ soak_seconds = 0, later_soak_seconds = 0, stages = [], canary, approval, failure_budget, on_failure, telemetry_gate }: Strategy): { name: string; value: string }[] {
+export function strategyFacts({ soak_seconds, later_soak_seconds, stages, canary, approval, failure_budget, on_failure, telemetry_gate }: Strategy): { name: string; value: string }[] {
   const exact = (seconds: number): string => (seconds % 60 === 0 && (seconds < 3600 || seconds % 3600 === 0) ? span(seconds * 1000) : `${seconds} s`);
+  const [first, later] = [soak_seconds ?? 0, later_soak_seconds ?? 0];
   return Object.entries({
-    Stages: stages.map((percent) => `${percent} %`).join(', '),
+    Stages: stages?.map((percent) => `${percent} %`).join(', '),
     Canary: canary,
-    'Soak time': soak_seconds + later_soak_seconds > 0 ? `${exact(soak_seconds)}, then ${exact(later_soak_seconds)} per stage` : 'none',
+    'Soak time': first + later > 0 ? `${exact(first)}, then ${exact(later)} per stage` : 'none',
     Approval: approval === 'none' ? '' : `after ${approval === 'first' ? 'the first' : 'every'} stage`,
     'Failure budget': failure_budget,
     'On failure': on_failure === 'rollback' ? 'roll back' : 'pause',

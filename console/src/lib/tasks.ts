@@ -1,44 +1,11 @@
 // Client for builds and jobs. Both run as tasks, which have a log and can be cancelled.
 import { api } from './api';
+import type { Schema } from './openapi';
 import { span } from './time';
 
-export interface Task {
-  id: string;
-  kind: 'build' | 'pre_deploy' | 'cron' | 'one_off' | 'backup' | 'restore';
-  project: string;
-  service: string;
-  name: string | null;
-  host: string | null;
-  state: string;
-  cancelling: boolean;
-  command: string[] | null;
-  exit_code: number | null;
-  error: string | null;
-  image: string | null;
-  created_by: string;
-  created_at: string;
-  started_at: string | null;
-  finished_at: string | null;
-}
-
-export interface TaskLog {
-  text: string;
-  next_offset: number;
-  complete: boolean;
-}
-
-export interface Job {
-  project: string;
-  service: string;
-  name: string;
-  pre_deploy: boolean;
-  schedule: string | null;
-  timezone: string;
-  overlap: string;
-  catch_up: string;
-  next_run_at: string | null;
-  last_run: Task | null;
-}
+export type Task = Schema['Task'];
+export type TaskLog = Schema['TaskLog'];
+export type Job = Schema['Job'];
 
 export const JOB_KINDS = 'pre_deploy,cron,one_off';
 export const KIND_NAMES: Record<Task['kind'], string> = { build: 'Build', pre_deploy: 'Pre-deploy job', cron: 'Cron job', one_off: 'One-off job', backup: 'Backup', restore: 'Restore' };
@@ -47,11 +14,11 @@ export const KIND_NAMES: Record<Task['kind'], string> = { build: 'Build', pre_de
 export const taskPath = (id: string): string => `/tasks/${encodeURIComponent(id)}`;
 
 export const tasks = {
-  list: (filter: Record<string, string>) => api.get<{ items: Task[]; next: string | null }>(`/tasks?${new URLSearchParams(Object.entries(filter).filter(([, value]) => value))}`),
+  list: (filter: Record<string, string>) => api.get<Schema['TaskList']>(`/tasks?${new URLSearchParams(Object.entries(filter).filter(([, value]) => value))}`),
   get: (id: string) => api.get<Task>(taskPath(id)),
   log: (id: string, offset: number) => api.get<TaskLog>(`${taskPath(id)}/log?offset=${offset}`),
   cancel: (id: string) => api.write('POST', `${taskPath(id)}/cancel`),
-  jobs: () => api.get<{ items: Job[] }>('/jobs'),
+  jobs: () => api.get<Schema['JobList']>('/jobs'),
   run: (project: string, service: string, run: { job: string } | { command: string[] }) =>
     api.write<Task>('POST', `/projects/${encodeURIComponent(project)}/services/${encodeURIComponent(service)}/runs`, run),
 };

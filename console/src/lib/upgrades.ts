@@ -1,30 +1,11 @@
 // Client for upgrades of the host agent.
 import { api } from './api';
+import type { Schema } from './openapi';
 
-export interface UpgradedHost {
-  id: string;
-  name: string;
-  state: string;
-  wave: number | null;
-  from_version: string;
-  to_version: string | null;
-  reason: string | null;
-}
+export type UpgradedHost = Schema['UpgradedHost'];
+export type Upgrade = Schema['HostUpgrade'];
 
-export interface Upgrade {
-  id: number;
-  state: string;
-  hosts: UpgradedHost[];
-  created_by: string;
-  created_at: string;
-}
-
-export interface Binary {
-  file: Blob;
-  arch: string;
-  sha256: string;
-  signature: string;
-}
+export type Binary = Schema['AgentBinary'] & { file: Blob };
 
 const ELF_MACHINES: Record<number, string> = { 62: 'x86_64', 183: 'aarch64' };
 
@@ -45,7 +26,7 @@ export async function readBinaries(files: File[]): Promise<Binary[]> {
 }
 
 export const upgrades = {
-  list: async () => (await api.get<{ items: Upgrade[] }>('/host-upgrades')).items,
+  list: async () => (await api.get<Schema['HostUpgradeList']>('/host-upgrades')).items,
   upload: ({ file, sha256 }: Binary, transfer: Parameters<typeof api.upload>[2]) => api.upload(`/agent-binaries/${sha256}`, file, transfer),
   async start(binaries: Binary[], options: { hosts: string[]; batch_size?: number; timeout_seconds?: number; dry_run?: boolean }): Promise<Upgrade> {
     return (await api.write<Upgrade>('POST', '/host-upgrades', { binaries: binaries.map(({ arch, sha256, signature }) => ({ arch, sha256, signature })), ...options })).value;

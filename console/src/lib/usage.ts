@@ -1,17 +1,7 @@
 // Resource and request history of a host or service, shaped for charts.
-export interface UsagePoint {
-  /** Unix seconds. */
-  at: number;
-  cpu: number;
-  memory_bytes: number;
-  requests: number;
-  errors: number;
-}
-
-export interface Usage {
-  interval_seconds: number;
-  points: UsagePoint[];
-}
+import type { Schema } from './openapi';
+export type UsagePoint = Schema['UsagePoint'];
+export type Usage = Schema['Usage'];
 
 export type Series = [times: number[], values: (number | null)[], ...more: (number | null)[][]];
 

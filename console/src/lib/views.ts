@@ -1,18 +1,14 @@
 // Saved views of the list of agents: a name for filters and order, shared by everybody.
 import { api } from './api';
 import { pageHref, readQuery, type AgentQuery } from './agent-query';
+import type { Schema } from './openapi';
 
 const KEYS = ['selector', 'q', 'state', 'health', 'config_state', 'config', 'sort'] as const;
 
-export interface View {
-  id: string;
-  name: string;
-  query: Partial<Record<(typeof KEYS)[number], string | null>>;
-  created_by: string;
-}
+export type View = Schema['View'];
 
 export const views = {
-  list: (): Promise<{ items: View[] }> => api.get('/views'),
+  list: (): Promise<Schema['ViewList']> => api.get('/views'),
   save: async (name: string, query: AgentQuery): Promise<void> => {
     await api.write('POST', '/views', { name, query: Object.fromEntries(KEYS.filter((key) => query[key]).map((key) => [key, query[key]])) });
   },

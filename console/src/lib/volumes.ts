@@ -1,78 +1,16 @@
 // Client for volumes, backups, restores and backup targets.
 import { api } from './api';
+import type { Schema } from './openapi';
 
-export interface BackupOptions {
-  target?: string | null;
-  mode?: 'stop' | 'live' | 'dump' | null;
-  dump_command?: string | null;
-  restore_command?: string | null;
-  service?: string | null;
-}
+export type BackupOptions = Schema['BackupOptions'];
+export type Retention = Schema['BackupRetention'];
 
-export type Retention = Record<'last' | 'daily' | 'weekly' | 'monthly', number>;
-
-export interface Schedule {
-  cron: string;
-  time_zone: string;
-  retention: Retention;
-  options: BackupOptions;
-}
-
-export interface Backup {
-  id: string;
-  project: string;
-  volume: string;
-  host: string;
-  state: string;
-  error: string | null;
-  mode: string;
-  target: string;
-  location: string;
-  size_bytes: number | null;
-  restorable: boolean;
-  restore_command: string | null;
-  scheduled: boolean;
-  created_by: string;
-  created_at: string;
-}
-
-export interface Volume {
-  id: string;
-  project: string;
-  name: string;
-  host: string;
-  host_online: boolean;
-  state: 'in_use' | 'unused' | 'restoring' | 'replaced' | 'deleting';
-  services: string[];
-  schedule: (Schedule & { next_at: string | null }) | null;
-  last_backup: Backup | null;
-  last_success_at: string | null;
-}
-
-export interface NewRestore {
-  backups: string[];
-  host?: string;
-  empty_volumes: boolean;
-  restore_command?: string;
-}
-
-export interface Restore {
-  id: string;
-  project: string;
-  volumes: string[];
-  services: string[];
-  host: string;
-  state: string;
-  error: string | null;
-  created_by: string;
-  created_at: string;
-}
-
-export interface Target {
-  name: string;
-  location: string;
-  endpoint: string | null;
-}
+export type Schedule = Pick<Schema['BackupSchedule'], 'cron' | 'time_zone' | 'retention' | 'options'>;
+export type Backup = Schema['Backup'];
+export type Volume = Schema['HostVolume'];
+export type NewRestore = Schema['NewRestore'];
+export type Restore = Schema['Restore'];
+export type Target = Schema['BackupTarget'];
 
 const items = async <T>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
 const targetPath = (name: string): string => `/backup-targets/${encodeURIComponent(name)}`;
@@ -90,7 +28,7 @@ export const volumes = {
   targets: () => items<Target>('/backup-targets'),
   setTarget: (name: string, fields: Record<string, string>) => api.write('PUT', targetPath(name), Object.fromEntries(Object.entries(fields).filter(([, value]) => value))),
   removeTarget: ({ name }: Target) => api.write('DELETE', targetPath(name)),
-  exportKey: async () => (await api.write<{ identity: string }>('POST', '/backup-key/export')).value.identity,
+  exportKey: async () => (await api.write<Schema['BackupKey']>('POST', '/backup-key/export')).value.identity,
 };
 
 /** The options as the server takes them: commands only in dump mode, and no empty fields. */

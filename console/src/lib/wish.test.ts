@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { ApiError } from './api';
 import { firstWords, nameIn, outlookOf, outlookOfError, variablesIn, wishOf } from './wish';
 
-const plan = { project: 'shop', services: [], warnings: [] as string[], refusals: [] as string[], text: [] };
+const plan = { project: 'shop', services: [], destructive: [], warnings: [] as string[], refusals: [] as string[], text: [] };
 
 test('variables and the name are found in the text', () => {
   expect(variablesIn('# $NO\nimage: "web:${TAG:-1}$SUFFIX"\ncost: $$5 ${TAG}\n')).toEqual(['TAG', 'SUFFIX']);

@@ -107,9 +107,9 @@ test('addresses of hosts and of what runs on them lead to their pages, and Esc o
 });
 
 test('states keep their words, and each has a shape of its own', () => {
-  const marks = ['connected', 'silent', 'disconnected', 'pending approval'].map((word) => markOf('agent', word));
-  expect(marks.map((mark) => mark.word)).toEqual(['connected', 'silent', 'disconnected', 'pending approval']);
-  expect(new Set(marks.map((mark) => mark.shape)).size).toBe(4);
+  const marks = ['connected', 'silent', 'disconnected'].map((word) => markOf('agent', word));
+  expect(marks.map((mark) => mark.word)).toEqual(['connected', 'silent', 'disconnected']);
+  expect(new Set(marks.map((mark) => mark.shape)).size).toBe(3);
   expect(markOf('agent', 'molten').word).toBe('molten');
   expect([true, false, null].map(healthWord)).toEqual(['healthy', 'unhealthy', 'unknown']);
   const silentServer = { config: undefined } as unknown as Partial<AgentSummary>;
@@ -129,7 +129,7 @@ describe('capabilities', () => {
 
   test("the Collector's extension is told from an agent that could be configured", () => {
     const files = [{ name: '', content_type: 'text/yaml', body: 'extensions:\n  opamp:\n    server: {}\n', redacted: false, encoding: 'utf8' as const }];
-    const extension = detail({ name: 'x', capabilities: ['ReportsStatus', 'ReportsEffectiveConfig'], effective_config: { files, hash: null } });
+    const extension = detail({ name: 'x', capabilities: ['ReportsStatus', 'ReportsEffectiveConfig'], effective_config: { files, hash: 'ff' } });
     expect(isCollectorExtension(extension)).toBe(true);
     expect(isCollectorExtension({ ...extension, capabilities: ['AcceptsRemoteConfig'] })).toBe(false);
     expect(abilities(extension).find((one) => one.name === 'AcceptsRemoteConfig')?.whyNot).toContain('Run it under the supervisor');

@@ -29,7 +29,7 @@
   });
   let form = $state(formOf(PRESELECTED, asked));
   // on_failure is always stored, so that later rollouts do not preselect rollback over a chosen pause.
-  const strategy = $derived<Strategy>(formProblem(form) ? {} : { ...strategyOf(form), on_failure: form.on_failure });
+  const strategy = $derived<Strategy>(formProblem(form) ? {} : { ...strategyOf(form), on_failure: form.on_failure as Strategy['on_failure'] });
   const staged = $derived(Boolean(strategy.stages?.length || strategy.canary));
   let known = $state.raw<Assignment[]>([]);
   let names = $state.raw<string[]>([]);

@@ -11,32 +11,25 @@
   import Section from '../components/Section.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { bytes, count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
-  interface Image {
-    repository: string;
-    digest: string;
-    tags: string[];
-    size_bytes: number;
-    pushed_by: string;
-    pushed_at: string;
-    releases: string[];
-  }
+  type Image = Schema['Image'];
   const COLUMNS = [
     { id: 'image', head: 'Image', least: 170 }, { id: 'digest', head: 'Digest', least: 170, fold: 4 }, { id: 'size', head: 'Size', least: 80, fold: 2, number: true },
     { id: 'releases', head: 'Used by', least: 130, fold: 1 }, { id: 'pushed', head: 'Pushed', least: 150, fold: 3 }, { id: 'controls', head: 'Actions', least: 70 },
   ];
-  const watched = new Watched(() => api.get<{ address: string; size_bytes: number; items: Image[] }>('/images'), { repeatMs: 10_000 });
+  const watched = new Watched(() => api.get<Schema['ImageList']>('/images'), { repeatMs: 10_000 });
   $effect(() => watched.follow('projects'));
   const list = $derived(watched.value);
   let deleting = $state.raw<Image | null>(null);
   let pruning = $state(false);
   const reference = (image: Image): string => `${image.repository}@${image.digest}`;
   const remove = (image: Image) => api.write('DELETE', `/images?${new URLSearchParams({ reference: reference(image) })}`).finally(() => watched.soon());
-  const prune = async (dry_run: boolean) => (await api.write<{ manifests: string[]; freed_bytes: number }>('POST', '/images/prune', { dry_run })).value;
+  const prune = async (dry_run: boolean) => (await api.write<Schema['PrunedImages']>('POST', '/images/prune', { dry_run })).value;
 </script>
 
 {#snippet cell(id: string, image: Image)}

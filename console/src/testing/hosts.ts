@@ -9,7 +9,7 @@ export function host(over: Partial<Host> = {}): Host {
     id: 'hst_1', name: 'one', state: 'online', since: '2026-11-30T02:15:00.000Z', mode: 'normal', adopting: false, labels: {}, allowed_paths: [], mesh_ip: '10.98.0.2', address: '192.0.2.7',
     agent_version: '0.1.0', os: 'Debian GNU/Linux 13', kernel: '6.12.48', arch: 'x86_64', cpus: 4, memory_bytes: 16 * GIB, memory_available_bytes: 4 * GIB, cpu_used: 0.25,
     disk_total_bytes: 100 * GIB, disk_free_bytes: 40 * GIB, engine: '29.1.3', replicas: 2, ready: 2, generation: 7, in_sync: true, problems: [], machine_id: '4c1d5ae07b9f4e22', clock_skew_ms: 3,
-    joined_at: '2026-11-20T03:00:00.000Z', last_seen: '2026-11-30T03:14:56.000Z',
+    version: 1, joined_at: '2026-11-20T03:00:00.000Z', last_seen: '2026-11-30T03:14:56.000Z',
     ...over,
   };
 }

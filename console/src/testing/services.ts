@@ -13,12 +13,12 @@ export function service(over: Partial<Service> = {}): Service {
 }
 
 export function release(number: number, over: Partial<Release> = {}): Release {
-  return { number, image: `nginx:1.2${number}`, current: false, served: true, author: 'olga', message: '', created_at: '2026-11-30T03:00:00.000Z', changes: [`image nginx:1.2${number - 1} → nginx:1.2${number}`], ...over };
+  return { number, image: `nginx:1.2${number}`, current: false, served: true, replicas: 1, author: 'olga', message: '', created_at: '2026-11-30T03:00:00.000Z', changes: [`image nginx:1.2${number - 1} → nginx:1.2${number}`], ...over };
 }
 
 export function deployment(over: Partial<Deployment> = {}): Deployment {
   return {
     id: '7', project: 'shop', state: 'running', reason: null, created_by: 'olga', message: 'new version', created_at: '2026-11-30T03:00:00.000Z', finished_at: null,
-    services: [{ name: 'web', from: 2, to: 3, state: 'waiting', reason: null, waits_for: 'replica 2 to be ready', ready: 1, wanted: 2 }], ...over,
+    services: [{ name: 'web', from: 2, to: 3, state: 'waiting', reason: null, waits_for: 'replica 2 to be ready', ready: 1, old_ready: 0, wanted: 2 }], ...over,
   };
 }

@@ -1,0 +1,4091 @@
+// Generated from docs/api/openapi.json by `npm run api`; do not edit.
+
+export type Schema = components['schemas'];
+export type paths = Record<string, never>;
+export type webhooks = Record<string, never>;
+export interface components {
+    schemas: {
+        /** @description A user account. */
+        Account: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Whether the account and its API tokens are disabled. */
+            disabled: boolean;
+            /** @description The name to sign in with. */
+            name: string;
+            /** @description The generated password; returned only once. */
+            password?: string | null;
+            /** @description `viewer`, `operator` or `admin`. */
+            role: components["schemas"]["Role"];
+        };
+        /** @description Body of `PATCH /users/{name}`. Omitted fields are unchanged. */
+        AccountChange: {
+            /** @description Whether the account is disabled. Disabling it revokes its sessions. */
+            disabled?: boolean | null;
+            password?: components["schemas"]["NewPassword"] | null;
+            role?: components["schemas"]["Role"] | null;
+        };
+        /** @description Response of `GET /users`. */
+        AccountList: {
+            /** @description Every user by name. */
+            items: components["schemas"]["Account"][];
+        };
+        /** @enum {string} */
+        ActorKind: "user" | "token" | "system";
+        /** @description In a deploy request: take over a project that Docker Compose runs. Requires a host that permits host access. */
+        Adopt: {
+            /** @description The project directory on the host. Defaults to the one that its containers record. */
+            directory?: string | null;
+            /** @description The host's name or id. */
+            host: string;
+            /** @description The project's name under Docker Compose. */
+            project: string;
+        };
+        /** @description Response of `GET /projects/{project}/adoption`. */
+        Adoption: {
+            /** @description The host that the project was adopted on; `null` if it was not adopted. */
+            host: string | null;
+            /** @description Relative bind mounts, such as `./data`, that are used in place. Paths that overlap one are never uploaded. */
+            paths: string[];
+        };
+        /** @description A package or connection profile that is assigned to an agent. */
+        AgentAssignment: {
+            /** @description The assignment's ID. */
+            assignment: string;
+            /** @description `package/NAME` or `connection/NAME`. */
+            config: string;
+            /** @description `package`, `opamp`, `telemetry` or `other`. */
+            kind: components["schemas"]["AssignmentKind"];
+            /** @description The error or progress. */
+            reason: string | null;
+            /**
+             * Format: int32
+             * @description The revision released to the agent; `null` while it waits for its batch.
+             */
+            revision: number | null;
+            /** @description As in [`AssignedAgent`]. */
+            state: components["schemas"]["ConfigState"];
+            /** @description For a package, the version of `revision`. */
+            version: string | null;
+        };
+        /** @description Response of `GET /agents/{uid}/assignments`. */
+        AgentAssignmentList: {
+            /** @description One item per package and per kind of connection settings. */
+            items: components["schemas"]["AgentAssignment"][];
+        };
+        /** @description An agent binary that was uploaded with `PUT /agent-binaries/{sha256}`. */
+        AgentBinary: {
+            /** @description The architecture, such as `x86_64` or `aarch64`. */
+            arch: string;
+            /** @description SHA-256 of the file, in lowercase hexadecimal. */
+            sha256: string;
+            /** @description The content of its `.minisig` file. */
+            signature: string;
+        };
+        /** @description An agent's assigned configuration and its state. */
+        AgentConfig: {
+            /** @description The assignment that selects it. */
+            assignment: string | null;
+            /** @description Name of the configuration. */
+            config: string | null;
+            /** @description Whether the agent is pinned to the revision. */
+            override: boolean;
+            /** @description Why it failed or cannot be configured. */
+            reason: string | null;
+            /**
+             * Format: int32
+             * @description Number of the revision.
+             */
+            revision: number | null;
+            /** @description `in sync`, `offered`, `applying`, `failed`, `drifted`, `not configurable` or `unmanaged`. */
+            state: components["schemas"]["ConfigState"];
+        };
+        /** @description Agent counts by state. `unhealthy` counts connected and silent agents that report being unhealthy. */
+        AgentCounts: {
+            /**
+             * Format: int64
+             * @description Connected now.
+             */
+            connected: number;
+            /**
+             * Format: int64
+             * @description Not connected.
+             */
+            disconnected: number;
+            /**
+             * Format: int64
+             * @description Presumed connected, but the heartbeat is overdue.
+             */
+            silent: number;
+            /**
+             * Format: int64
+             * @description All known agents.
+             */
+            total: number;
+            /**
+             * Format: int64
+             * @description Connected or silent, and last reported unhealthy. The health of disconnected agents is unknown.
+             */
+            unhealthy: number;
+        };
+        /** @description A credential issued to one agent. */
+        AgentCredential: {
+            /** @description The id of the client CA. */
+            authority: string | null;
+            /** @description The certificate, PEM. */
+            certificate: string | null;
+            /** @description RFC 3339. */
+            expires_at: string;
+            /** @description SHA-256 of the certificate (DER) or token. */
+            fingerprint: string;
+            /** @description RFC 3339. */
+            issued_at: string;
+            /** @description `certificate` or `token`. */
+            kind: components["schemas"]["CredentialKind"];
+            /** @description Whether it is being rotated out. */
+            old: boolean;
+        };
+        /** @description Response of `GET /agents/{uid}`. */
+        AgentDetail: components["schemas"]["AgentSummary"] & {
+            /** @description All reported capability bits, as a decimal string (JSON numbers lose precision above 2^53). */
+            capability_bits: string;
+            components: components["schemas"]["Components"] | null;
+            /** @description Package statuses, as reported. */
+            connection_settings_status: unknown;
+            credential: components["schemas"]["CredentialRef"] | null;
+            /** @description Custom message capabilities that it supports. */
+            custom_capabilities: string[];
+            /** @description Its attributes. */
+            description: components["schemas"]["Description"];
+            /** @description Differences between the effective and offered configurations; `null` if unknown. */
+            drift: components["schemas"]["Drift"][] | null;
+            effective_config: components["schemas"]["EffectiveConfig"] | null;
+            /** @description When its instance_uid was bound to a credential. */
+            enrolled_at: string | null;
+            /** @description When it was first seen. */
+            first_seen: string | null;
+            health: components["schemas"]["Health"] | null;
+            offered: components["schemas"]["Offered"] | null;
+            /** @description Package statuses, as reported. */
+            package_statuses: unknown;
+            remote_config_status: components["schemas"]["RemoteConfigStatus"] | null;
+            /**
+             * Format: int64
+             * @description The sequence number of its last message; `null` while it is not connected here.
+             */
+            sequence_num: number | null;
+            /** @description Capability bits unknown to this version, as a decimal string. */
+            unknown_capability_bits: string;
+        };
+        /** @description A message between an agent and the server, decoded. */
+        AgentMessage: {
+            /** @description When it was sent or received, RFC 3339. */
+            at: string;
+            /**
+             * @description The fields, named as in the specification. Secrets in configurations are masked; connection settings
+             *     and custom messages show only their presence. `null` if too large to store.
+             */
+            body: unknown;
+            /** @description `from agent` or `to agent`. */
+            direction: components["schemas"]["MessageDirection"];
+            /**
+             * Format: int64
+             * @description Its length in bytes, without framing and before compression.
+             */
+            size: number;
+        };
+        /** @description What one agent lacks. */
+        AgentMissingComponents: {
+            /** @description Such as `receivers/kafka`. */
+            components: string[];
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description The agent. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+        };
+        /** @description Response of `GET /agents`. */
+        AgentPage: {
+            /** @description The page's agents. */
+            items: components["schemas"]["AgentSummary"][];
+            /** @description Cursor of the next page; `null` on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Total number of matching agents.
+             */
+            total: number;
+        };
+        /** @description A restart of one or more agents. */
+        AgentRestart: {
+            /** @description The selected agents. */
+            agents: components["schemas"]["RestartedAgent"][];
+            /** @description Whether every agent has an outcome. */
+            done: boolean;
+            /** @description Its id. */
+            id: string;
+        };
+        /** @description Summary of an agent. */
+        AgentSummary: {
+            /** @description Capability names, as in the OpAMP specification. */
+            capabilities: string[];
+            /** @description The assigned configuration and its state. */
+            config: components["schemas"]["AgentConfig"];
+            /** @description When it connected; `null` while disconnected. */
+            connected_since: string | null;
+            /** @description The status text of that report. */
+            health_status: string | null;
+            /** @description Its last health report; `null` when it never reported health. */
+            healthy: boolean | null;
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description `service.instance.id`. */
+            instance_id: string | null;
+            /** @description The agent's identity: a UUID as text. */
+            instance_uid: string;
+            /** @description Labels set by operators. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description When it was last seen. */
+            last_seen: string | null;
+            /** @description `service.name`. */
+            name: string | null;
+            /** @description `service.namespace`. */
+            namespace: string | null;
+            /** @description `os.type`. */
+            os: string | null;
+            /** @description Remote address of the connection. */
+            peer_address: string | null;
+            remote_config: components["schemas"]["RemoteConfig"] | null;
+            /** @description The agent that replaced this one. */
+            replaced_by: string | null;
+            /** @description The agent that this one replaced. */
+            replaces: string | null;
+            /** @description `connected`, `silent` or `disconnected`. */
+            state: components["schemas"]["ConnectionState"];
+            transport: components["schemas"]["Transport"] | null;
+            /** @description `service.version`. */
+            version: string | null;
+        };
+        /** @description An agent's approval and credentials. */
+        AgentTrust: {
+            /** @description The address of its last connection. */
+            address: string | null;
+            /** @description Whether it is connected. */
+            connected: boolean;
+            credential: components["schemas"]["AgentCredential"] | null;
+            /** @description SHA-256 of the public key of a CSR that waits for approval. */
+            csr_fingerprint: string | null;
+            /** @description The user or rule that decided. */
+            decided_by: string | null;
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description The agent. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+            offered: components["schemas"]["AgentCredential"] | null;
+            /** @description How it enrolled: `token`, `bootstrap` or `anonymous`. */
+            origin: components["schemas"]["TrustOrigin"];
+            /** @description When the state last changed, RFC 3339. */
+            since: string;
+            /** @description `pending`, `approved`, `rejected` or `revoked`. */
+            state: components["schemas"]["TrustState"];
+        };
+        /** @description Response of `GET /trust/agents`. */
+        AgentTrustPage: {
+            /** @description Ordered by instance_uid. */
+            items: components["schemas"]["AgentTrust"][];
+            /** @description The `cursor` of the next page. */
+            next_cursor: string | null;
+        };
+        /** @description An API token, without its secret. */
+        ApiToken: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description The owner. */
+            created_by: string;
+            /** @description Expiry time; `null` if it never expires. */
+            expires_at: string | null;
+            /** @description Its id, shown in lists and used to revoke it. */
+            id: string;
+            /** @description Label chosen by its creator. */
+            label: string;
+            /** @description When it was last used, to the minute. */
+            last_used_at: string | null;
+            /** @description Revocation time; `null` if not revoked. */
+            revoked_at: string | null;
+            /** @description `viewer`, `operator` or `admin`; capped at the owner's role. */
+            role: components["schemas"]["Role"];
+        };
+        /** @description Response of `GET /api-tokens`. */
+        ApiTokenList: {
+            /** @description The caller's tokens, or all tokens for administrators; newest first. */
+            items: components["schemas"]["ApiToken"][];
+        };
+        /** @description An auto-approval rule, and the body of `POST /trust/rules`. */
+        ApprovalRule: {
+            /** @description 1 to 63 letters, digits, hyphens or underscores. */
+            name: string;
+            /** @description How the agent enrolled: `token`, `bootstrap` or `anonymous`. */
+            origin: components["schemas"]["TrustOrigin"];
+            /** @description Matches the attributes that the agent reports. Empty: every agent. */
+            selector: string;
+        };
+        /** @enum {string} */
+        Area: "receiver" | "processor" | "exporter" | "connector" | "extension" | "pipeline" | "service" | "other";
+        /** @description An agent's status within an assignment. */
+        AssignedAgent: {
+            /** @description `connected`, `silent` or `disconnected`. */
+            connection: components["schemas"]["ConnectionState"];
+            /** @description Why it failed. */
+            error: string | null;
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description Its identity. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+            /** @description Whether the rollout has released it. */
+            released: boolean;
+            /**
+             * Format: int32
+             * @description Its desired revision.
+             */
+            revision: number | null;
+            /** @description The state of its configuration, as in [`crate::agents::AgentConfig`]. */
+            state: components["schemas"]["ConfigState"];
+        };
+        /** @description Response of `GET /assignments/{id}/agents`. */
+        AssignedPage: {
+            /** @description The page's agents. */
+            items: components["schemas"]["AssignedAgent"][];
+            /** @description Cursor of the next page; `null` on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Total across all pages.
+             */
+            total: number;
+        };
+        /** @description Assigns a configuration to all agents that match a selector. */
+        Assignment: {
+            /**
+             * Format: int32
+             * @description Batch size, as a percentage of eligible agents (1 to 100).
+             */
+            batch_percent: number;
+            /** @description The configuration's name. */
+            config: string;
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Who created it. */
+            created_by: string;
+            /** @description Its id. */
+            id: string;
+            pause: components["schemas"]["Pause"] | null;
+            /**
+             * Format: int32
+             * @description The matching assignment with the highest priority wins; ties go to the older one.
+             */
+            priority: number;
+            /** @description Rollout progress. */
+            progress: components["schemas"]["Progress"];
+            /**
+             * Format: int32
+             * @description The target revision during a rollout, otherwise the settled revision.
+             */
+            revision: number;
+            /** @description Agent selector; empty matches every agent. */
+            selector: string;
+            /**
+             * Format: int32
+             * @description The revision for agents not released by a rollout; `null` until the first rollout completes.
+             */
+            settled_revision: number | null;
+            /** @description `rolling`, `paused`, `done`, `aborted`, `clearing`, `rolling back` or `rolled back`. */
+            state: components["schemas"]["AssignmentState"];
+            /**
+             * @description Time of the last change, RFC 3339. For a paused or finished rollout this is when it stopped, unless
+             *     the selector or priority changed later.
+             */
+            updated_at: string;
+        };
+        /** @enum {string} */
+        AssignmentKind: "config" | "package" | "opamp" | "telemetry" | "other";
+        /** @description Response of `GET /assignments`, with the full status of each assignment. */
+        AssignmentPage: {
+            /** @description The page's assignments, highest priority first. */
+            items: components["schemas"]["AssignmentStatus"][];
+            /** @description Cursor of the next page; `null` on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Total number of matches.
+             */
+            total: number;
+        };
+        /** @description Body of `PATCH /assignments/{id}`. Omitted fields are unchanged. */
+        AssignmentPatch: {
+            /**
+             * Format: int32
+             * @description 1 to 100.
+             */
+            batch_percent?: number | null;
+            /**
+             * Format: int32
+             * @description Priority; the highest wins.
+             */
+            priority?: number | null;
+            /** @description Agent selector. */
+            selector?: string | null;
+            /** @description For the rollout in progress and for later ones. */
+            strategy?: components["schemas"]["RolloutStrategy"];
+        };
+        /** @enum {string} */
+        AssignmentState: "rolling" | "paused" | "done" | "aborted" | "clearing" | "rolling back" | "rolled back";
+        /** @description An assignment with the health of its agents and the batch size in effect. */
+        AssignmentStatus: components["schemas"]["Assignment"] & {
+            /** @description What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`. */
+            kind: components["schemas"]["AssignmentKind"];
+            /**
+             * Format: int32
+             * @description The batch size of the current or last rollout; `batch_percent` is the default for the next one.
+             */
+            rollout_batch_percent: number | null;
+            /** @description The strategy of the current or last rollout, with every field. */
+            rollout_strategy: components["schemas"]["RolloutStrategy"];
+            /** @description Where that rollout stands. */
+            stage: components["schemas"]["RolloutStage"];
+            /** @description The defaults for its rollouts; only the fields that were set. */
+            strategy: components["schemas"]["RolloutStrategy"];
+            /**
+             * Format: int64
+             * @description How many of the agents in `progress.applied` last reported that they are unhealthy.
+             */
+            unhealthy: number;
+            /** @description For a package, the version of `revision`. */
+            version: string | null;
+        };
+        /** @description One attribute with its type. */
+        Attribute: {
+            /** @description Its name, such as `host.name`. */
+            key: string;
+            /** @description `string`, `bool`, `int`, `double`, `bytes`, `array`, `map` or `empty`. */
+            type: components["schemas"]["AttributeType"];
+            /** @description The value. Integers and non-finite doubles are strings; bytes are base64. */
+            value: unknown;
+        };
+        /** @description Response of `GET /agents/attribute-keys`. */
+        AttributeKeys: {
+            /** @description Attribute and label keys in use, sorted. */
+            items: string[];
+        };
+        /** @enum {string} */
+        AttributeType: "string" | "bool" | "int" | "double" | "bytes" | "array" | "map" | "empty";
+        /** @description The actor of a change. */
+        AuditActor: {
+            /** @description `user`, `token` (an API token) or `system` (the server, or a local command on its machine). */
+            kind: components["schemas"]["ActorKind"];
+            /** @description The user's name, or the token's label and number. */
+            name: string;
+        };
+        /** @description An audit log entry. */
+        AuditItem: {
+            /** @description The action, such as `config.create`. */
+            action: string;
+            /** @description The actor. */
+            actor: components["schemas"]["AuditActor"];
+            /** @description Client address; empty for the server itself. */
+            address: string;
+            /** @description Relevant values after the change. */
+            after: unknown;
+            /** @description RFC 3339 timestamp. */
+            at: string;
+            /** @description Relevant values before the change. Never includes secrets or configuration contents. */
+            before: unknown;
+            /** @description Increasing entry ID, as a decimal string. */
+            id: string;
+            /** @description The affected object, such as `config/otel`. */
+            object: string;
+        };
+        /** @description Response of `GET /audit`. */
+        AuditPage: {
+            /** @description Newest first. */
+            items: components["schemas"]["AuditItem"][];
+            /** @description Cursor of the next page; `null` on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Total number of matching entries.
+             */
+            total: number;
+        };
+        /** @description A backup of one volume. */
+        Backup: {
+            /** @description When it started, RFC 3339. */
+            created_at: string;
+            /** @description Who started it. */
+            created_by: string;
+            /** @description Why it failed, or why the last upload or deletion did. */
+            error: string | null;
+            /** @description When it was verified or failed, RFC 3339. */
+            finished_at: string | null;
+            /** @description The host that it was taken on. */
+            host: string;
+            /** @description Its ID. */
+            id: string;
+            /** @description The file's `s3://` URL, or its path on the server. */
+            location: string;
+            /** @description The consistency mode. */
+            mode: components["schemas"]["BackupMode"];
+            /** @description The project. */
+            project: string;
+            /** @description Whether it can be restored. */
+            restorable: boolean;
+            /** @description The command that loads a dump. */
+            restore_command: string | null;
+            /** @description Whether a schedule started it. Retention applies only to those. */
+            scheduled: boolean;
+            /** @description SHA-256 of the encrypted file, in hexadecimal. */
+            sha256: string | null;
+            /**
+             * Format: int64
+             * @description Size of the encrypted file.
+             */
+            size_bytes: number | null;
+            /**
+             * @description `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
+             *     `verifying` (a scan found or doubts its file); `missing` (its file is gone).
+             */
+            state: components["schemas"]["BackupState"];
+            /** @description The target's name. */
+            target: string;
+            /** @description The volume. */
+            volume: string;
+        };
+        /** @description Response of `POST /backup-key/export`. */
+        BackupKey: {
+            /** @description The age identity that decrypts every backup of this server. */
+            identity: string;
+            /** @description The age public key. */
+            recipient: string;
+        };
+        /** @description Response of `GET /backups`. */
+        BackupList: {
+            /** @description Newest first. */
+            items: components["schemas"]["Backup"][];
+        };
+        /**
+         * @description How a backup gets consistent data.
+         * @enum {string}
+         */
+        BackupMode: "stop" | "live" | "dump";
+        /** @description How and where to back up. */
+        BackupOptions: {
+            /**
+             * @description A shell command that writes the dump to standard output.
+             * @default null
+             */
+            dump_command?: string | null;
+            /** @default null */
+            mode?: components["schemas"]["BackupMode"] | null;
+            /**
+             * @description A shell command that loads the dump from standard input.
+             * @default null
+             */
+            restore_command?: string | null;
+            /**
+             * @description The service that runs these commands. Default: the only one that mounts the volume.
+             * @default null
+             */
+            service?: string | null;
+            /**
+             * @description The target's name. Default: the schedule's, or `server`.
+             * @default null
+             */
+            target?: string | null;
+        };
+        /** @description Which scheduled backups to keep. A backup is kept if any rule selects it. */
+        BackupRetention: {
+            /**
+             * Format: int32
+             * @description The last backup of each of this many days (UTC) that have one.
+             * @default 0
+             */
+            daily?: number;
+            /**
+             * Format: int32
+             * @description The most recent backups.
+             * @default 0
+             */
+            last?: number;
+            /**
+             * Format: int32
+             * @description The same for months.
+             * @default 0
+             */
+            monthly?: number;
+            /**
+             * Format: int32
+             * @description The same for weeks.
+             * @default 0
+             */
+            weekly?: number;
+        };
+        /** @description A volume's backup schedule. */
+        BackupSchedule: {
+            /** @description The cron expression. */
+            cron: string;
+            /** @description When the next backup starts, RFC 3339. */
+            next_at: string | null;
+            /** @description How and where. */
+            options: components["schemas"]["BackupOptions"];
+            /** @description Which backups are kept. */
+            retention: components["schemas"]["BackupRetention"];
+            /** @description Its time zone. */
+            time_zone: string;
+        };
+        /** @enum {string} */
+        BackupState: "running" | "uploading" | "verifying" | "succeeded" | "failed" | "missing" | "deleting";
+        /** @description Where backups are stored. */
+        BackupTarget: {
+            /** @description The access key's ID. */
+            access_key_id: string | null;
+            /** @description The S3 endpoint, unless it is AWS. */
+            endpoint: string | null;
+            /** @description `s3://BUCKET/PREFIX`, or a directory on the server. */
+            location: string;
+            /** @description Its name. */
+            name: string;
+            /** @description The S3 region. */
+            region: string | null;
+        };
+        /** @description Response of `GET /backup-targets`. */
+        BackupTargetList: {
+            /** @description `server` first, then by name. */
+            items: components["schemas"]["BackupTarget"][];
+        };
+        /** @description Body and response of `POST /blobs/missing`. */
+        BlobList: {
+            /** @description SHA-256 of each blob, in lowercase hexadecimal. */
+            items: string[];
+        };
+        /** @description The local files of one service's build. */
+        BuildFiles: {
+            /**
+             * @description Each local context as a tar archive: the SHA-256 of its blobs in order, by the context's path.
+             * @default {}
+             */
+            contexts?: {
+                [key: string]: string[];
+            };
+            /**
+             * @description The text of the Dockerfile.
+             * @default
+             */
+            dockerfile?: string;
+        };
+        /** @description What the `build:` sections of the Compose files refer to, and how to build. */
+        BuildInputs: {
+            /**
+             * @description Build every service that has `build:`, even if it is unchanged or names an image to pull.
+             * @default false
+             */
+            always?: boolean;
+            /**
+             * @description For a deployment: the IDs of the finished builds to use.
+             * @default []
+             */
+            ids?: string[];
+            /**
+             * @description Build no service that has `image:`.
+             * @default false
+             */
+            never?: boolean;
+            /**
+             * @description Do not use cached layers.
+             * @default false
+             */
+            no_cache?: boolean;
+            /**
+             * @description Pull base images again.
+             * @default false
+             */
+            pull?: boolean;
+            /**
+             * @description Local files, by service. A service with a git context needs no entry.
+             * @default {}
+             */
+            services?: {
+                [key: string]: components["schemas"]["BuildFiles"];
+            };
+        };
+        /** @enum {string} */
+        CatchUp: "latest" | "none";
+        /** @enum {string} */
+        CertificateSource: "acme" | "uploaded";
+        /** @enum {string} */
+        CertificateState: "off" | "pending" | "valid" | "renewing" | "failed" | "expired";
+        /** @description Body of `POST /ingress/certificates`. */
+        CertificateUpload: {
+            /** @description The certificate, then its intermediates; at most 64 KiB. */
+            chain_pem: string;
+            /** @description Its unencrypted private key. */
+            key_pem: string;
+        };
+        /** @description A component or pipeline that differs. */
+        Change: {
+            /** @description `receiver`, `processor`, `exporter`, `connector`, `extension`, `pipeline`, `service` or `other`. */
+            area: components["schemas"]["Area"];
+            /** @description `added`, `removed` or `changed`. */
+            change: components["schemas"]["ChangeKind"];
+            /** @description Human-readable description of the change; may be empty. */
+            detail: string;
+            /** @description Its name, such as `otlp/backend`. */
+            name: string;
+        };
+        /** @description Body of `PATCH /hosts/{host}`. Omitted fields are unchanged. */
+        ChangeHost: {
+            /** @description `false` allows the host to remove whatever is not in its desired state. */
+            adopting?: boolean | null;
+            /** @description Replaces all allowed paths. */
+            allowed_paths?: string[] | null;
+            /** @description Replaces all labels. */
+            labels?: {
+                [key: string]: string;
+            } | null;
+            mode?: components["schemas"]["SettableHostMode"] | null;
+            /** @description New name. */
+            name?: string | null;
+        };
+        /** @enum {string} */
+        ChangeKind: "added" | "removed" | "changed";
+        /** @description Response of `POST /configs/check`. */
+        Check: {
+            outcome?: components["schemas"]["SaveOutcome"] | null;
+            /** @description Errors and warnings, by file and line. */
+            problems: components["schemas"]["ConfigProblem"][];
+            /**
+             * Format: int32
+             * @description The latest revision number after saving.
+             */
+            revision?: number | null;
+            /** @description Whether the files would be accepted (no errors). */
+            valid: boolean;
+        };
+        /** @description Body of `POST /configs/check`. */
+        CheckRequest: {
+            /** @description The target configuration, which need not exist. The response says what saving would do. */
+            config?: string | null;
+            /** @description The files. */
+            files: components["schemas"]["NewFile"][];
+        };
+        /** @description Response of `POST /assignments/preview`. */
+        CheckedPreview: components["schemas"]["Preview"] & {
+            /** @description Who could not run it. */
+            missing_components: components["schemas"]["MissingComponents"];
+            /** @description The number of agents in each stage. */
+            stages: number[];
+            /** @description The strategy that the rollout would have, with every field. */
+            strategy: components["schemas"]["RolloutStrategy"];
+        };
+        /** @description A CA that signs agents' certificates. */
+        ClientAuthority: {
+            /**
+             * Format: int64
+             * @description Agents that use a valid certificate from it.
+             */
+            agents: number;
+            /** @description Its certificate, PEM. */
+            certificate: string;
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Whether it signs new certificates. */
+            current: boolean;
+            /** @description Its id. */
+            id: string;
+        };
+        /** @description The live servers. */
+        Cluster: {
+            /** @description `sqlite` or `postgresql`. */
+            database: components["schemas"]["Database"];
+            /** @description Oldest first. */
+            servers: components["schemas"]["ClusterServer"][];
+        };
+        /** @description One run of a server. */
+        ClusterServer: {
+            /** @description Where the other servers reach it; empty while it starts, and on SQLite. */
+            address: string;
+            /**
+             * Format: int64
+             * @description How many agents have a session on it; null if the leader cannot reach it.
+             */
+            connected_agents: number | null;
+            /**
+             * Format: int64
+             * @description The number of its start, unique in the cluster.
+             */
+            epoch: number;
+            /** @description Whether it runs rollouts, deployments and timers. */
+            leader: boolean;
+            /** @description When it started (RFC 3339). */
+            started_at: string;
+        };
+        /** @description An agent's available components. */
+        Components: {
+            /** @description The agent's hash of the list, hex. */
+            hash: string;
+            /** @description Name → {metadata, components}. */
+            tree: unknown;
+        };
+        /** @description A project that Docker Compose created on a host. */
+        ComposeProject: {
+            /** @description The Muster project that adopted it. */
+            adopted_as: string | null;
+            /** @description The names of its containers. */
+            containers: string[];
+            /** @description Its directory on the host. */
+            directory: string;
+            /** @description Its name. */
+            name: string;
+            /** @description How many of them run. */
+            running: number;
+            /** @description The named volumes that they mount. */
+            volumes: string[];
+        };
+        /** @description Response of `GET /hosts/{host}/compose-projects`. */
+        ComposeProjectList: {
+            /** @description The projects as the host last reported them, by name. */
+            items: components["schemas"]["ComposeProject"][];
+        };
+        /** @description Agent counts by configuration state. */
+        ConfigCounts: {
+            /**
+             * Format: int64
+             * @description Agents applying it.
+             */
+            applying: number;
+            /**
+             * Format: int64
+             * @description Agents that reported it applied, but whose effective configuration differs.
+             */
+            drifted: number;
+            /**
+             * Format: int64
+             * @description Agents that failed to apply it.
+             */
+            failed: number;
+            /**
+             * Format: int64
+             * @description Agents running their assigned configuration.
+             */
+            in_sync: number;
+            /**
+             * Format: int64
+             * @description Agents that do not accept remote configuration.
+             */
+            not_configurable: number;
+            /**
+             * Format: int64
+             * @description Agents that have not responded to the offer.
+             */
+            offered: number;
+            /**
+             * Format: int64
+             * @description Agents with no assigned configuration.
+             */
+            unmanaged: number;
+        };
+        /** @description A configuration with the files of its latest revision. */
+        ConfigDetail: components["schemas"]["ConfigSummary"] & {
+            /** @description When it was created, RFC 3339. */
+            created_at: string;
+            /** @description The files of the latest revision, by name. */
+            files: components["schemas"]["File"][];
+            /** @description The hash that agents report for the latest revision, hex. */
+            hash: string;
+        };
+        /** @description One file of a configuration. */
+        ConfigFile: {
+            /** @description The text, secrets masked. */
+            body: string;
+            /** @description MIME type, may be empty. */
+            content_type: string;
+            /** @description `utf8`, or `base64` for a binary body. */
+            encoding: components["schemas"]["Encoding"];
+            /** @description Its name, empty for an agent with a single file. */
+            name: string;
+            /** @description Whether anything was masked. */
+            redacted: boolean;
+        };
+        /** @description Body of `POST /configs/import`: creates a configuration from an agent's effective configuration. */
+        ConfigImport: {
+            /** @description The instance_uid of the agent. */
+            agent: string;
+            /** @description Revision message. */
+            message?: string | null;
+            /** @description The name of the new configuration. */
+            name: string;
+        };
+        /** @description Response of `GET /configs`. */
+        ConfigPage: {
+            /** @description The page's configurations, by name. */
+            items: components["schemas"]["ConfigSummary"][];
+            /** @description Cursor of the next page; `null` on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Total number of matches.
+             */
+            total: number;
+        };
+        /** @description Body of `PATCH /configs/{name}`. Omitted fields are unchanged. */
+        ConfigPatch: {
+            /** @description Description. */
+            description?: string | null;
+        };
+        /** @description An error or warning in a file. */
+        ConfigProblem: {
+            /**
+             * Format: int32
+             * @description The column in characters, from 1; 0 when it is about the whole line.
+             */
+            column: number;
+            /** @description The name of the file. */
+            file: string;
+            /**
+             * Format: int32
+             * @description Its line, from 1; 0 when it is about the whole file.
+             */
+            line: number;
+            /** @description What is wrong. */
+            message: string;
+            /** @description `error` (it is not accepted) or `warning`. */
+            severity: components["schemas"]["Severity"];
+        };
+        /** @description A secret without its value. */
+        ConfigSecret: {
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Who set this version. */
+            created_by: string;
+            /** @description The name in `${secret:NAME}`. */
+            name: string;
+            /** @description The configurations that reference it in their latest revision, or in an assigned or pinned one. */
+            used_by: string[];
+            /**
+             * Format: int32
+             * @description Starts at 1 and increases whenever the value changes.
+             */
+            version: number;
+        };
+        /** @description Response of `GET /config-secrets`. */
+        ConfigSecretList: {
+            /** @description The secrets, by name. */
+            items: components["schemas"]["ConfigSecret"][];
+        };
+        /** @enum {string} */
+        ConfigState: "unmanaged" | "in sync" | "offered" | "applying" | "failed" | "drifted" | "not configurable";
+        /** @description Summary of a configuration. */
+        ConfigSummary: {
+            /**
+             * Format: int64
+             * @description Number of agents assigned any of its revisions.
+             */
+            agents: number;
+            /**
+             * Format: int64
+             * @description How many assignments use it.
+             */
+            assignments: number;
+            /** @description The author. */
+            author: string;
+            /** @description Description; may be empty. */
+            description: string;
+            /** @description Its name: `[a-z0-9][a-z0-9._-]{0,62}`. */
+            name: string;
+            /**
+             * Format: int32
+             * @description The number of the latest revision.
+             */
+            revision: number;
+            /** @description When the latest revision was written, RFC 3339. */
+            updated_at: string;
+        };
+        /** @enum {string} */
+        ConnectionKind: "opamp" | "telemetry" | "other";
+        /** @description Response of `GET /connections`. */
+        ConnectionList: {
+            /** @description All profiles, by name. */
+            items: components["schemas"]["ConnectionProfile"][];
+        };
+        /** @description One revision of named connection settings. */
+        ConnectionProfile: {
+            /**
+             * Format: int64
+             * @description Number of assignments.
+             */
+            assignments: number;
+            /** @description Who saved the revision. */
+            author: string;
+            /** @description `opamp`, `telemetry` or `other`. */
+            kind: components["schemas"]["ConnectionKind"];
+            /** @description The profile's name. */
+            name: string;
+            /**
+             * Format: int32
+             * @description The revision number.
+             */
+            revision: number;
+            /** @description The settings, with secret references unresolved. */
+            settings: components["schemas"]["ConnectionSettings"];
+            /** @description When it was saved, RFC 3339. */
+            updated_at: string;
+        };
+        /** @description Settings of one kind: `opamp`, any of the `own_*` signals, or `other_connections`. */
+        ConnectionSettings: {
+            /** @default null */
+            opamp?: components["schemas"]["Destination"] | null;
+            /**
+             * @description Agent-specific connections, by name.
+             * @default {}
+             */
+            other_connections?: {
+                [key: string]: components["schemas"]["Destination"];
+            };
+            /** @default null */
+            own_logs?: components["schemas"]["Destination"] | null;
+            /** @default null */
+            own_metrics?: components["schemas"]["Destination"] | null;
+            /** @default null */
+            own_traces?: components["schemas"]["Destination"] | null;
+        };
+        /** @enum {string} */
+        ConnectionState: "connected" | "silent" | "disconnected";
+        /** @description Something that a user created, that gives access, and that stays when the user is removed. */
+        CreatedAccess: {
+            /** @description `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target` or `webhook`. */
+            kind: string;
+            /** @description A token's label or a user's role; otherwise empty. */
+            label: string;
+            /** @description Its name or ID. */
+            name: string;
+        };
+        /** @description Response of `GET /users/{name}/access`. */
+        CreatedAccessList: {
+            /** @description Grouped by kind. */
+            items: components["schemas"]["CreatedAccess"][];
+        };
+        /** @description Response of `POST /api-tokens`. */
+        CreatedApiToken: components["schemas"]["ApiToken"] & {
+            /** @description The secret. It is not stored and cannot be shown again. */
+            token: string;
+        };
+        /** @description Response of `POST /join-tokens`. */
+        CreatedJoinToken: components["schemas"]["JoinToken"] & {
+            /** @description The join command to run on the machine, including the token. */
+            command: string;
+            /** @description The secret, shown only once. */
+            token: string;
+        };
+        /** @description Response of `POST /tokens`. */
+        CreatedToken: components["schemas"]["Token"] & {
+            /** @description The secret. It is not stored and cannot be shown again. */
+            token: string;
+        };
+        /** @description A webhook with its signing secret, which is shown only once. */
+        CreatedWebhook: {
+            /** @description The webhook. */
+            item: components["schemas"]["Webhook"];
+            /** @description `whsec_` and the HMAC key in base64. */
+            secret: string;
+        };
+        /** @enum {string} */
+        CredentialKind: "certificate" | "token";
+        /** @description The credential that an agent is bound to. */
+        CredentialRef: {
+            /** @description The enrolment token's id. */
+            id: string;
+            /** @description Its label. */
+            label: string;
+        };
+        /** @description A custom message to or from an agent. */
+        CustomMessage: {
+            /** @description When it was queued or received, RFC 3339. */
+            at: string;
+            /** @description The custom capability. */
+            capability: string;
+            /** @description The payload, base64. `null`: it was larger than 256 KiB and was not kept. */
+            content: string | null;
+            /** @description `to_agent` or `from_agent`. */
+            direction: components["schemas"]["CustomMessageDirection"];
+            /**
+             * Format: int64
+             * @description Increases with every message.
+             */
+            sequence: number;
+            /**
+             * Format: int64
+             * @description The payload's size in bytes.
+             */
+            size: number;
+            /** @description The message type. */
+            type: string;
+        };
+        /** @enum {string} */
+        CustomMessageDirection: "from_agent" | "to_agent";
+        /** @description Response of `GET /agents/{uid}/custom-messages`. */
+        CustomMessageList: {
+            /** @description Oldest first. */
+            items: components["schemas"]["CustomMessage"][];
+        };
+        /** @enum {string} */
+        Database: "sqlite" | "postgresql";
+        /** @enum {string} */
+        DeliveryState: "pending" | "delivered" | "failed";
+        /** @description Body of `POST /projects/{project}/deployments` and of `…/plan`: Compose files and what they refer to. */
+        Deploy: {
+            adopt?: components["schemas"]["Adopt"] | null;
+            /** @description Allow absolute bind mounts, `privileged` and other host access, on hosts that permit it. Audited. */
+            allow_host_access?: boolean;
+            build?: components["schemas"]["BuildInputs"] | null;
+            /** @description Contents of the files that `configs:` names, by path, in base64. */
+            config_files?: {
+                [key: string]: string;
+            };
+            /** @description Texts of the files that `env_file:` names, by path. */
+            env_files?: {
+                [key: string]: string;
+            };
+            /** @description Compose files; later files override earlier ones. */
+            files: components["schemas"]["TextFile"][];
+            /** @description Recreate replicas even if nothing changed. */
+            force?: boolean;
+            /** @description Deployment message. */
+            message?: string;
+            /** @description Enabled profiles. */
+            profiles?: string[];
+            /** @description Contents of the files that `secrets:` names, by path, in base64. */
+            secret_files?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The files, links and excluded paths in each upload, relative to it. With these a plan can name the files that
+             *     would be deleted before the blobs are sent.
+             */
+            upload_files?: {
+                [key: string]: string[];
+            };
+            /**
+             * @description Content of relative bind mounts, by path such as `./nginx.conf`. A path without an entry is a persistent
+             *     directory on the host.
+             */
+            uploads?: {
+                [key: string]: components["schemas"]["Upload"];
+            };
+            /** @description Values of the variables that the files use. */
+            variables?: {
+                [key: string]: string;
+            };
+        };
+        /** @description A service of a deployment. */
+        DeployedService: {
+            /**
+             * Format: int32
+             * @description The previous release number.
+             */
+            from: number | null;
+            /** @description Its name. */
+            name: string;
+            /**
+             * Format: int32
+             * @description Ready replicas of the previous release.
+             */
+            old_ready: number;
+            /**
+             * Format: int32
+             * @description Ready replicas of the new release.
+             */
+            ready: number;
+            /** @description Why it failed, or a warning from its replicas when it is done. */
+            reason: string | null;
+            /** @description `waiting`, `done`, `failed`. */
+            state: components["schemas"]["DeployedState"];
+            /**
+             * Format: int32
+             * @description The new release number; `null` if the service is removed.
+             */
+            to: number | null;
+            /** @description What it waits for. */
+            waits_for: string | null;
+            /**
+             * Format: int32
+             * @description Desired number of replicas.
+             */
+            wanted: number;
+        };
+        /** @enum {string} */
+        DeployedState: "waiting" | "done" | "failed";
+        /** @description A deployment. */
+        Deployment: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Who started it. */
+            created_by: string;
+            /** @description RFC 3339. */
+            finished_at: string | null;
+            /** @description Its number. */
+            id: string;
+            /** @description Deployment message. */
+            message: string;
+            /** @description The project name. */
+            project: string;
+            /** @description Why it was rolled back. */
+            reason: string | null;
+            /** @description The services in the deployment. */
+            services: components["schemas"]["DeployedService"][];
+            /** @description `running`, `rolling back`, `done`, `rolled back`, `superseded`. */
+            state: components["schemas"]["DeploymentState"];
+        };
+        /** @description Response of `GET /deployments`. */
+        DeploymentList: {
+            /** @description Newest first. */
+            items: components["schemas"]["Deployment"][];
+            /** @description The `before` value for the next page; `null` on the last page. */
+            next: string | null;
+        };
+        /** @enum {string} */
+        DeploymentState: "running" | "rolling back" | "done" | "rolled back" | "superseded";
+        /** @description An agent's attributes, in the order reported. */
+        Description: {
+            /** @description Attributes that identify the agent. */
+            identifying: components["schemas"]["Attribute"][];
+            /** @description Attributes that describe where and how it runs. */
+            non_identifying: components["schemas"]["Attribute"][];
+        };
+        /** @description Where and how to connect. Write credentials as `${secret:NAME}`. */
+        Destination: {
+            /** @default null */
+            certificate?: components["schemas"]["DestinationCertificate"] | null;
+            /**
+             * @description The URL. Optional for `opamp`, where it defaults to the one that the agent uses.
+             * @default
+             */
+            endpoint?: string;
+            /**
+             * @description Request headers.
+             * @default {}
+             */
+            headers?: {
+                [key: string]: string;
+            };
+            /**
+             * Format: int64
+             * @description For `opamp` only. Default: 30; 0 disables heartbeats.
+             * @default null
+             */
+            heartbeat_interval_seconds?: number | null;
+            /**
+             * @description For `other_connections` only: agent-specific settings.
+             * @default {}
+             */
+            other_settings?: {
+                [key: string]: string;
+            };
+            /** @default null */
+            proxy?: components["schemas"]["DestinationProxy"] | null;
+            /**
+             * @description For `own_metrics` only, instead of all other fields: send them to this server, for the telemetry gate and the
+             *     pipeline graph.
+             * @default false
+             */
+            this_server?: boolean;
+            /** @default null */
+            tls?: components["schemas"]["DestinationTls"] | null;
+        };
+        /** @description A client certificate, in PEM. */
+        DestinationCertificate: {
+            /**
+             * @description The issuer's certificate. Agents do not use it to verify servers.
+             * @default
+             */
+            ca_cert?: string;
+            /**
+             * @description The certificate chain.
+             * @default
+             */
+            cert?: string;
+            /**
+             * @description A reference to the secret that holds the key.
+             * @default
+             */
+            private_key?: string;
+        };
+        /** @description The proxy of a connection. */
+        DestinationProxy: {
+            /**
+             * @description Headers of the CONNECT request.
+             * @default {}
+             */
+            connect_headers?: {
+                [key: string]: string;
+            };
+            /**
+             * @description An `http`, `https` or `socks5` URL, or `host:port`.
+             * @default
+             */
+            url?: string;
+        };
+        /** @description TLS options of a connection. */
+        DestinationTls: {
+            /**
+             * @description CA certificates to trust, in PEM.
+             * @default
+             */
+            ca_pem?: string;
+            /**
+             * @description IANA names of the allowed cipher suites.
+             * @default []
+             */
+            cipher_suites?: string[];
+            /**
+             * @description Also trust the system's CAs.
+             * @default false
+             */
+            include_system_ca_certs?: boolean;
+            /**
+             * @description Do not verify the server. Agents may refuse this.
+             * @default false
+             */
+            insecure_skip_verify?: boolean;
+            /**
+             * @description `1.2` or `1.3`.
+             * @default
+             */
+            max_version?: string;
+            /**
+             * @description `1.2` or `1.3`.
+             * @default
+             */
+            min_version?: string;
+        };
+        /** @description A textual and semantic (Collector) diff of two sets of files. */
+        Diff: {
+            /** @description The components and pipelines that differ; empty when neither side is a Collector's configuration. */
+            changes: components["schemas"]["Change"][];
+            /** @description The files that differ. */
+            files: components["schemas"]["FileDiff"][];
+        };
+        /** @description One line of a diff. */
+        DiffLine: {
+            /** @description `same`, `added` or `removed`. */
+            kind: components["schemas"]["DiffLineKind"];
+            /**
+             * Format: int32
+             * @description Its number in the new text, from 1.
+             */
+            new: number | null;
+            /**
+             * Format: int32
+             * @description Its number in the old text, from 1.
+             */
+            old: number | null;
+            /** @description The line, without its line ending. */
+            text: string;
+        };
+        /** @enum {string} */
+        DiffLineKind: "same" | "added" | "removed";
+        /** @description A domain of a service. */
+        Domain: {
+            /** @description Replicas that it routes to. */
+            backends: number;
+            certificate: components["schemas"]["DomainCertificate"] | null;
+            /** @description `off`, `pending`, `valid`, `renewing`, `failed` or `expired`. */
+            certificate_state: components["schemas"]["CertificateState"];
+            /** @description Why it is not served, or why its certificate was not issued or renewed. */
+            error: string | null;
+            /** @description Whether it gets a certificate and HTTP redirects to HTTPS. */
+            https: boolean;
+            /**
+             * Format: int64
+             * @description Largest request body; 0 for no limit.
+             */
+            max_body_bytes: number;
+            /** @description The DNS name. */
+            name: string;
+            /** @description Path prefix; `/` for all paths. */
+            path: string;
+            /**
+             * Format: int32
+             * @description Container port.
+             */
+            port: number;
+            /** @description The project. */
+            project: string;
+            /** @description What the container speaks: `http` or `h2c`. */
+            protocol: components["schemas"]["DomainProtocol"];
+            /** @description Time of the next attempt, RFC 3339. */
+            retry_at: string | null;
+            /** @description The service. */
+            service: string;
+            /** @description `compose` or `manual`. */
+            source: components["schemas"]["DomainSource"];
+            /** @description Whether the prefix is removed from forwarded requests. */
+            strip_path: boolean;
+            /**
+             * Format: int64
+             * @description Longest wait for response headers.
+             */
+            timeout_ms: number;
+            /** @description Where it is served. */
+            url: string;
+        };
+        /** @description A certificate for domains. */
+        DomainCertificate: {
+            /** @description Its identifier. */
+            id: string;
+            /** @description The issuer's distinguished name. */
+            issuer: string;
+            /** @description Its DNS names. */
+            names: string[];
+            /** @description End of validity, RFC 3339. */
+            not_after: string;
+            /** @description Start of validity, RFC 3339. */
+            not_before: string;
+            /** @description `acme` or `uploaded`. */
+            source: components["schemas"]["CertificateSource"];
+        };
+        /** @description Response of `GET /ingress/certificates`. */
+        DomainCertificateList: {
+            /** @description Oldest first. */
+            items: components["schemas"]["DomainCertificate"][];
+        };
+        /** @description Response of `GET /domains`. */
+        DomainList: {
+            /** @description By name and path. */
+            items: components["schemas"]["Domain"][];
+        };
+        /** @enum {string} */
+        DomainProtocol: "http" | "h2c";
+        /** @enum {string} */
+        DomainSource: "compose" | "manual";
+        /** @description A side of `POST /configs/diff`. */
+        Draft: {
+            /** @description The files. */
+            files: components["schemas"]["NewFile"][];
+        };
+        /** @description Body of `POST /configs/diff`. */
+        DraftDiff: {
+            /** @description Use a stored revision of this configuration as the old side. */
+            config?: string | null;
+            from?: components["schemas"]["Draft"] | null;
+            /**
+             * Format: int32
+             * @description The revision of `config`. Default: the latest.
+             */
+            revision?: number | null;
+            /** @description The new files. */
+            to: components["schemas"]["Draft"];
+        };
+        /** @description What a drain does with the replicas of a host, and how far it is. */
+        Drain: {
+            /** @description Whether everything that is to move or stop has done so. */
+            drained: boolean;
+            /** @description The host's name. */
+            host: string;
+            /** @description The replicas still on the host; those that cannot move come first. */
+            items: components["schemas"]["DrainItem"][];
+            /** @description `normal`, `cordoned`, `draining` or `maintenance`. */
+            mode: components["schemas"]["HostMode"];
+        };
+        /** @enum {string} */
+        DrainAction: "move" | "restart" | "stay";
+        /** @description A replica on a host. */
+        DrainItem: {
+            /** @description `move`, `restart` (it stops before it starts elsewhere) or `stay`. */
+            action: components["schemas"]["DrainAction"];
+            /**
+             * Format: int32
+             * @description Its number.
+             */
+            number: number;
+            /** @description Its project. */
+            project: string;
+            /** @description Why it stays or restarts, or what its move waits for. */
+            reason: string | null;
+            /** @description Whether its container runs. */
+            running: boolean;
+            /** @description Its service. */
+            service: string;
+        };
+        /** @description Starts a drain. */
+        DrainRequest: {
+            /**
+             * @description Also stop the replicas that are still on the host, dependents first.
+             * @default false
+             */
+            stop?: boolean;
+        };
+        /** @description A difference between an agent's effective and offered configurations. */
+        Drift: {
+            /** @description The effective value; `null` if missing. */
+            effective: string | null;
+            /** @description The offered value, with secrets masked. */
+            offered: string;
+            /** @description Key path, such as `exporters.otlp.endpoint`, or a file name. */
+            path: string;
+        };
+        /** @description An agent's effective configuration. */
+        EffectiveConfig: {
+            /** @description Its files. */
+            files: components["schemas"]["ConfigFile"][];
+            /** @description SHA-256 of the report, hex. */
+            hash: string;
+        };
+        /** @enum {string} */
+        Encoding: "utf8" | "base64";
+        /** @description The failover timers, and the hosts that they are running for. */
+        Failover: {
+            /**
+             * Format: int64
+             * @description Time offline after which its stateless replicas start elsewhere.
+             */
+            failover_after_seconds: number;
+            /** @description Set while mass silence holds rescheduling: when the hold expires, RFC 3339. */
+            held_until: string | null;
+            /** @description The unresponsive hosts. */
+            hosts: components["schemas"]["HostOutage"][];
+            /**
+             * Format: int64
+             * @description Silence after which a host leaves routes and DNS.
+             */
+            offline_after_seconds: number;
+        };
+        /** @description A reason why configurations failed. */
+        Failure: {
+            /**
+             * Format: int64
+             * @description Number of agents that reported it.
+             */
+            agents: number;
+            /** @description The reported error. */
+            error: string;
+            /** @description The instance_uid of one of them. */
+            example: string;
+        };
+        /** @description Declares an offline host dead. */
+        FenceRequest: {
+            /**
+             * @description Also move services that have data, onto new, empty volumes.
+             * @default false
+             */
+            empty_volumes?: boolean;
+            /**
+             * @description Only move the replicas of this project.
+             * @default null
+             */
+            project?: string | null;
+        };
+        /** @description A file of a configuration, as it is stored. */
+        File: {
+            /** @description Its text. */
+            body: string;
+            /** @description Its MIME type. */
+            content_type: string;
+            /** @description Its name; one file may have none. */
+            name: string;
+        };
+        /** @description The diff of one file. */
+        FileDiff: {
+            /** @description `added`, `removed` or `changed`. */
+            change: components["schemas"]["ChangeKind"];
+            /** @description Every line of both sides, in order. */
+            lines: components["schemas"]["DiffLine"][];
+            /** @description Its name. */
+            name: string;
+        };
+        /** @description A file without its text. */
+        FileSummary: {
+            /** @description Its MIME type. */
+            content_type: string;
+            /** @description Its name. */
+            name: string;
+            /**
+             * Format: int64
+             * @description Size in bytes.
+             */
+            size: number;
+        };
+        /** @description The health of a component and its subcomponents. */
+        Health: {
+            /** @description Attributes of the component. */
+            attributes: components["schemas"]["Attribute"][];
+            /** @description Subcomponents. */
+            components: {
+                [key: string]: components["schemas"]["Health"];
+            };
+            /** @description Package statuses, as reported. */
+            healthy: boolean;
+            /** @description May be empty. */
+            last_error: string;
+            /** @description When the component started. */
+            start_time: string | null;
+            /** @description Human readable, may be empty. */
+            status: string;
+            /** @description When the status was observed. */
+            status_time: string | null;
+        };
+        /** @description A host. */
+        Host: {
+            /** @description Remote address of its connection. */
+            address: string | null;
+            /**
+             * @description Whether removals are suspended after the server was restored from a backup. The host only creates and
+             *     updates until an operator clears this.
+             */
+            adopting: boolean;
+            /** @description The agent's version. */
+            agent_version: string;
+            /** @description Host paths that containers may mount. */
+            allowed_paths: string[];
+            /** @description CPU architecture, such as `x86_64`. */
+            arch: string;
+            /**
+             * Format: int64
+             * @description Clock skew in milliseconds; positive if the host is ahead.
+             */
+            clock_skew_ms: number | null;
+            /**
+             * Format: double
+             * @description CPU utilization over the last interval, 0 to 1.
+             */
+            cpu_used: number | null;
+            /**
+             * Format: int32
+             * @description Number of CPUs.
+             */
+            cpus: number;
+            /**
+             * Format: int64
+             * @description Free space on that disk in bytes.
+             */
+            disk_free_bytes: number;
+            /**
+             * Format: int64
+             * @description Size of the container engine's disk in bytes.
+             */
+            disk_total_bytes: number;
+            /** @description Container engine version; `null` if the engine is not responding. */
+            engine: string | null;
+            /**
+             * Format: int64
+             * @description Generation of the last applied state.
+             */
+            generation: number;
+            /** @description Permanent ID. */
+            id: string;
+            /** @description Whether it has applied the latest desired state. */
+            in_sync: boolean;
+            /** @description RFC 3339. */
+            joined_at: string;
+            /** @description The kernel's release. */
+            kernel: string;
+            /** @description Set by operators. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description When it was last seen, RFC 3339. */
+            last_seen: string | null;
+            /** @description `/etc/machine-id`; matches the `host.id` of OpAMP agents on this host. */
+            machine_id: string;
+            /**
+             * Format: int64
+             * @description Available memory in bytes.
+             */
+            memory_available_bytes: number | null;
+            /**
+             * Format: int64
+             * @description Memory in bytes.
+             */
+            memory_bytes: number;
+            /** @description Its address in the mesh. */
+            mesh_ip: string;
+            /** @description `normal`, `cordoned` (no new replicas), `draining` or `maintenance`. */
+            mode: components["schemas"]["HostMode"];
+            /** @description Display name. */
+            name: string;
+            /** @description Operating system name and version. */
+            os: string;
+            /** @description Current problems, one sentence each, most severe first. */
+            problems: string[];
+            /**
+             * Format: int32
+             * @description Number of replicas known to be ready; 0 while the host is offline or its engine is not responding.
+             */
+            ready: number;
+            /**
+             * Format: int32
+             * @description Desired number of replicas.
+             */
+            replicas: number;
+            /** @description When it entered this state, RFC 3339; `null` if it never connected. */
+            since: string | null;
+            /** @description `online`, `offline` or `joining` (never connected). */
+            state: components["schemas"]["HostState"];
+            /**
+             * Format: int64
+             * @description Incremented on each operator change; the host's `ETag`.
+             */
+            version: number;
+        };
+        /** @description Response of `GET /hosts`. */
+        HostList: {
+            /** @description Every host, by name. */
+            items: components["schemas"]["Host"][];
+        };
+        /** @description Response of `GET /hosts/{host}/log`. */
+        HostLog: {
+            /** @description The last lines, oldest first. */
+            items: components["schemas"]["HostLogLine"][];
+        };
+        /** @enum {string} */
+        HostLogLevel: "error" | "warn" | "deploy" | "unknown";
+        /** @description A line of the host agent's log. */
+        HostLogLine: {
+            /** @description RFC 3339. */
+            at: string;
+            /** @description `error`, `warn`, `deploy`. */
+            level: components["schemas"]["HostLogLevel"];
+            /** @description `agent`, `docker`, `net`, `replica`. */
+            source: components["schemas"]["HostLogSource"];
+            /** @description The message. */
+            text: string;
+        };
+        /** @enum {string} */
+        HostLogSource: "agent" | "docker" | "net" | "replica" | "unknown";
+        /** @enum {string} */
+        HostMode: "normal" | "cordoned" | "draining" | "maintenance";
+        /** @description An unresponsive host. */
+        HostOutage: {
+            /** @description When its stateless replicas start elsewhere, RFC 3339. */
+            failover_at: string | null;
+            /** @description Its ID. */
+            id: string;
+            /** @description Its name. */
+            name: string;
+            /** @description `silent`, `held`, `offline` or `failed_over`. */
+            state: components["schemas"]["OutageStage"];
+        };
+        /** @enum {string} */
+        HostState: "online" | "offline" | "joining";
+        /** @description An upgrade of several hosts. */
+        HostUpgrade: {
+            /** @description The binaries. */
+            binaries: components["schemas"]["AgentBinary"][];
+            /** @description When it started (RFC 3339). */
+            created_at: string;
+            /** @description Who started it. */
+            created_by: string;
+            /** @description When it ended (RFC 3339). */
+            finished_at: string | null;
+            /** @description Its hosts, in order. */
+            hosts: components["schemas"]["UpgradedHost"][];
+            /**
+             * Format: int64
+             * @description Its number; 0 in a dry run.
+             */
+            id: number;
+            /** @description `running`, `done`, `failed` or `cancelled`. */
+            state: components["schemas"]["UpgradeState"];
+        };
+        /** @description A list of upgrades. */
+        HostUpgradeList: {
+            /** @description The last 20, newest first. */
+            items: components["schemas"]["HostUpgrade"][];
+        };
+        /** @enum {string} */
+        HostUpgradeState: "pending" | "downloading" | "restarting" | "upgraded" | "unchanged" | "skipped" | "failed" | "rolled_back";
+        /** @description A project's volume on one host. */
+        HostVolume: {
+            /** @description When it was created, RFC 3339. */
+            created_at: string;
+            /** @description Its name in Docker. */
+            docker_name: string;
+            /** @description Its host's name. */
+            host: string;
+            /** @description Whether that host is connected. */
+            host_online: boolean;
+            /** @description Its ID. */
+            id: string;
+            last_backup: components["schemas"]["Backup"] | null;
+            /** @description When its most recent successful backup started, RFC 3339. */
+            last_success_at: string | null;
+            /** @description Its name in the project. */
+            name: string;
+            /** @description Its project. */
+            project: string;
+            schedule: components["schemas"]["BackupSchedule"] | null;
+            /** @description The services that mount it. */
+            services: string[];
+            /** @description `in_use`, `unused`, `restoring`, `replaced` (by a restore) or `deleting`. */
+            state: components["schemas"]["VolumeState"];
+        };
+        /** @description An image or a multi-platform index. */
+        Image: {
+            /** @description The manifest's digest. */
+            digest: string;
+            /** @description When it was pushed, RFC 3339. */
+            pushed_at: string;
+            /** @description The user, API token or build host that pushed it. */
+            pushed_by: string;
+            /** @description The releases that use it, as `PROJECT/SERVICE#NUMBER`. */
+            releases: string[];
+            /** @description The repository, such as `shop/web`. */
+            repository: string;
+            /**
+             * Format: int64
+             * @description Compressed size of its layers, over all platforms.
+             */
+            size_bytes: number;
+            /** @description Its tags. */
+            tags: string[];
+        };
+        /** @description Response of `GET /images`. */
+        ImageList: {
+            /** @description The registry's host and port, for `docker login`. */
+            address: string;
+            /** @description By repository, newest first. */
+            items: components["schemas"]["Image"][];
+            /**
+             * Format: int64
+             * @description Disk space in use. Shared layers count once.
+             */
+            size_bytes: number;
+        };
+        /** @description The destructive effects of assigning, pinning, rolling back or clearing a configuration. */
+        Impact: {
+            /**
+             * @description Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
+             * @default {
+             *       "items": [],
+             *       "total": 0
+             *     }
+             */
+            deleted_resources: components["schemas"]["ImpactList"];
+            /**
+             * @description Collectors that would stop collecting. `detail` is the reason.
+             * @default {
+             *       "items": [],
+             *       "total": 0
+             *     }
+             */
+            stopped_collectors: components["schemas"]["ImpactList"];
+            /**
+             * @description Agents that would be offered nothing, because the configuration is not for their kind. `detail` is the reason.
+             * @default {
+             *       "items": [],
+             *       "total": 0
+             *     }
+             */
+            withheld: components["schemas"]["ImpactList"];
+        };
+        /** @description One effect on one agent. */
+        ImpactItem: {
+            /** @description Whether it is connected. */
+            connected: boolean;
+            /** @description The resource or the reason. */
+            detail: string;
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description The agent. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+        };
+        /** @description The effects of one kind. */
+        ImpactList: {
+            /** @description The first ones; connected agents come first. */
+            items: components["schemas"]["ImpactItem"][];
+            /**
+             * Format: int64
+             * @description How many there are.
+             */
+            total: number;
+        };
+        /** @description Response of `POST /assignments/preview`. */
+        ImpactPreview: components["schemas"]["CheckedPreview"] & {
+            /** @description What the rollout would delete, stop or withhold. */
+            impact: components["schemas"]["Impact"];
+        };
+        /** @description Response of `GET /ingress`. */
+        Ingress: {
+            /** @description The hosts that serve domains. */
+            hosts: components["schemas"]["IngressHost"][];
+            /** @description The settings. */
+            settings: components["schemas"]["IngressSettings"];
+            /** @description Request counts of services with domains. */
+            traffic: components["schemas"]["IngressTraffic"][];
+        };
+        /** @description Body of `PATCH /ingress`. Omitted settings keep their values. */
+        IngressChange: {
+            /** @description Whether hosts log requests. */
+            access_log?: boolean | null;
+            /** @description Root certificates for the directory URL; empty for the host's own. */
+            acme_ca_pem?: string | null;
+            /** @description The CA's directory URL. */
+            acme_directory?: string | null;
+            /** @description Contact address of the ACME account; may be empty. */
+            acme_email?: string | null;
+            /** @description Whether a name must reach an ingress host before the CA is contacted. */
+            dns_check?: boolean | null;
+            /**
+             * Format: int32
+             * @description Port for plain HTTP.
+             */
+            http_port?: number | null;
+            /**
+             * Format: int32
+             * @description Port for HTTPS.
+             */
+            https_port?: number | null;
+            /** @description CIDR ranges whose forwarded headers are trusted. */
+            trusted_proxies?: string[] | null;
+        };
+        /** @description A host that serves domains. */
+        IngressHost: {
+            /** @description Its public addresses, or its private ones if it has none. */
+            addresses: string[];
+            /** @description Why its proxy is not serving. */
+            error: string | null;
+            /** @description Its identifier. */
+            id: string;
+            /** @description Its name. */
+            name: string;
+            /** @description Whether it is online. */
+            online: boolean;
+            /** @description Whether it obtains the certificates. */
+            primary: boolean;
+        };
+        /** @description Settings of all ingress hosts. */
+        IngressSettings: {
+            /** @description Whether hosts log requests. */
+            access_log: boolean;
+            /** @description Root certificates for the directory URL; empty for the host's own. */
+            acme_ca_pem: string;
+            /** @description The CA's directory URL. */
+            acme_directory: string;
+            /** @description Contact address of the ACME account; may be empty. */
+            acme_email: string;
+            /** @description Whether a name must reach an ingress host before the CA is contacted. */
+            dns_check: boolean;
+            /**
+             * Format: int32
+             * @description Port for plain HTTP.
+             */
+            http_port: number;
+            /**
+             * Format: int32
+             * @description Port for HTTPS.
+             */
+            https_port: number;
+            /** @description CIDR ranges whose forwarded headers are trusted. */
+            trusted_proxies: string[];
+        };
+        /** @description Requests for a service, summed over the ingress hosts since each proxy started. */
+        IngressTraffic: {
+            /**
+             * Format: int64
+             * @description Responses with status 4xx.
+             */
+            client_errors: number;
+            /**
+             * Format: int64
+             * @description Responses with status 5xx.
+             */
+            errors: number;
+            /** @description The project. */
+            project: string;
+            /**
+             * Format: int64
+             * @description All requests.
+             */
+            requests: number;
+            /** @description The service. */
+            service: string;
+        };
+        /** @enum {string} */
+        IssuedCredential: "certificate" | "token" | "none";
+        /** @description A job of a service's current release. */
+        Job: {
+            /** @description `latest` or `none`. */
+            catch_up: components["schemas"]["CatchUp"];
+            last_run: components["schemas"]["Task"] | null;
+            /** @description The job's name. */
+            name: string;
+            /** @description The next scheduled run (RFC 3339). */
+            next_run_at: string | null;
+            /** @description `skip`, `queue`, `replace` or `allow`. */
+            overlap: components["schemas"]["Overlap"];
+            /** @description It runs before each release. */
+            pre_deploy: boolean;
+            /** @description The project's name. */
+            project: string;
+            /** @description Its cron expression. */
+            schedule: string | null;
+            /** @description The service's name. */
+            service: string;
+            /** @description The time zone of the schedule. */
+            timezone: string;
+        };
+        /** @description A list of jobs. */
+        JobList: {
+            /** @description Sorted by project, service and name. */
+            items: components["schemas"]["Job"][];
+        };
+        /** @description A join token, without its secret. */
+        JoinToken: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Who created it. */
+            created_by: string;
+            /** @description RFC 3339. */
+            expires_at: string;
+            /** @description The host to replace. */
+            for_host: string | null;
+            /** @description Name for the new host; if empty, its hostname. */
+            host_name: string;
+            /** @description Its id. */
+            id: string;
+            /** @description `waiting`, `used`, `expired`, `revoked`. */
+            state: components["schemas"]["JoinTokenState"];
+            /** @description RFC 3339. */
+            used_at: string | null;
+            /** @description The host that joined with it. */
+            used_by: string | null;
+        };
+        /** @description Response of `GET /join-tokens`. */
+        JoinTokenList: {
+            /** @description Newest first. */
+            items: components["schemas"]["JoinToken"][];
+        };
+        /** @enum {string} */
+        JoinTokenState: "waiting" | "used" | "expired" | "revoked";
+        /** @description Body of `POST /labels`: changes the labels of agents given by selector or by list. */
+        LabelChange: {
+            /** @description Agents by instance_uid. Conflicts with `selector`. */
+            agents?: string[] | null;
+            /** @description Keys to remove. */
+            remove?: string[];
+            /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
+            selector?: string | null;
+            /** @description Labels to set. */
+            set?: {
+                [key: string]: string;
+            };
+        };
+        /** @description Response of `POST /labels`. */
+        LabelOutcome: {
+            /**
+             * Format: int64
+             * @description Number of agents whose labels changed.
+             */
+            changed: number;
+            /**
+             * Format: int64
+             * @description Number of agents left unchanged because they would exceed 64 labels.
+             */
+            full: number;
+            /**
+             * Format: int64
+             * @description Number of matching agents.
+             */
+            matched: number;
+        };
+        /** @description Body and response of `PUT /agents/{uid}/labels`: all labels of one agent. */
+        Labels: {
+            /** @description At most 64. Keys: `[A-Za-z0-9][A-Za-z0-9._/-]{0,62}`; values: at most 63 bytes. */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /** @description A replica's log line. */
+        LogLine: {
+            /** @description RFC 3339 with microseconds. */
+            at: string;
+            /** @description The host's name. */
+            host: string;
+            /** @description The replica as `web-1`. */
+            replica: string;
+            /** @description `out` or `err`. */
+            stream: components["schemas"]["OutputStream"];
+            /** @description The text, with invalid UTF-8 replaced. */
+            text: string;
+        };
+        /** @description Body of `POST /session`. */
+        Login: {
+            /** @description The plaintext password; used only for verification. */
+            password: string;
+            /** @description The user's name, such as `admin`. */
+            username: string;
+            /** @description Whether to return a bearer token (for the CLI). */
+            want_token?: boolean;
+        };
+        /**
+         * @description Response of `GET /services/{project}/{service}/logs`; with `follow`, one JSON object per line
+         *     (`application/x-ndjson`).
+         */
+        Logs: {
+            /** @description In chronological order. */
+            items: components["schemas"]["LogLine"][];
+            /** @description Hosts that could not be queried, with the reason. */
+            missing: string[];
+        };
+        /** @description The mesh. */
+        Mesh: {
+            /** @description Every host, by name. */
+            hosts: components["schemas"]["MeshHost"][];
+            /**
+             * Format: int32
+             * @description The MTU of all tunnels.
+             */
+            mtu: number;
+            /** @description Where hosts' mesh addresses come from. */
+            range: string;
+        };
+        /** @description A host in the mesh. */
+        MeshHost: {
+            /** @description Its mesh address. */
+            address: string;
+            /** @description `kernel` or `userspace`. */
+            backend: string | null;
+            /** @description The host's id. */
+            id: string;
+            /** @description Its tunnels, as it reports them. */
+            links: components["schemas"]["MeshLink"][];
+            /** @description The host's name. */
+            name: string;
+            /** @description Its networks. */
+            networks: components["schemas"]["MeshNetwork"][];
+            /** @description Problems of the host itself, each with its fix. */
+            problems: string[];
+            /** @description Its WireGuard public key in base64. */
+            public_key: string;
+            /** @description An operator's overrides. */
+            settings: components["schemas"]["MeshSettings"];
+            /** @description `healthy`, `connecting`, `degraded`, `failed`, `offline`, `standalone` (no peers) or `unsupported` (old agent). */
+            state: components["schemas"]["MeshHostState"];
+        };
+        /** @enum {string} */
+        MeshHostState: "healthy" | "connecting" | "degraded" | "failed" | "offline" | "standalone" | "unsupported";
+        /** @description A tunnel to a peer. */
+        MeshLink: {
+            /** @description Where packets are sent. */
+            endpoint: string | null;
+            /** @description The peer's name. */
+            peer: string;
+            /** @description The peer's id. */
+            peer_id: string;
+            /** @description The cause and the fix, if it is degraded or down. */
+            problem: string | null;
+            /**
+             * Format: double
+             * @description Round-trip time in milliseconds.
+             */
+            rtt_ms: number | null;
+            /**
+             * Format: int64
+             * @description Bytes received.
+             */
+            rx_bytes: number;
+            /** @description `up`, `connecting`, `degraded` (large packets are lost) or `down`. */
+            state: components["schemas"]["MeshLinkState"];
+            /**
+             * Format: int64
+             * @description Bytes sent.
+             */
+            tx_bytes: number;
+        };
+        /** @enum {string} */
+        MeshLinkState: "up" | "connecting" | "degraded" | "down";
+        /** @description A network on one host. */
+        MeshNetwork: {
+            /** @description The subnet by which other hosts reach it. */
+            mesh_subnet: string | null;
+            /** @description Its name across hosts. */
+            name: string;
+            /** @description Its subnet on this host. */
+            subnet: string;
+        };
+        /** @description Overrides for one host; `null` means detected. */
+        MeshSettings: {
+            /** @description The IP address, with an optional port, that other hosts try first. */
+            endpoint?: string | null;
+            /**
+             * Format: int32
+             * @description The largest tunnel MTU that reaches the host, from 1280 to 1420.
+             */
+            mtu?: number | null;
+        };
+        /** @enum {string} */
+        MessageDirection: "from agent" | "to agent";
+        /** @description Response of `GET /agents/{uid}/messages`. */
+        Messages: {
+            /** @description Up to 20 messages, newest first. */
+            items: components["schemas"]["AgentMessage"][];
+            /** @description When message capture ends, RFC 3339. Each request starts or extends it. */
+            kept_until: string;
+        };
+        /** @description Agents whose build lacks a component that a Collector configuration declares. */
+        MissingComponents: {
+            /** @description The first agents, up to the preview's limit. */
+            agents: components["schemas"]["AgentMissingComponents"][];
+            /**
+             * Format: int64
+             * @description How many there are.
+             */
+            total: number;
+            /**
+             * Format: int64
+             * @description How many agents do not report their components and were not checked.
+             */
+            unchecked: number;
+        };
+        /** @description Body of `POST /users`. */
+        NewAccount: {
+            /** @description `[a-z0-9][a-z0-9._@-]{0,62}`. */
+            name: string;
+            /** @description At least 12 characters; generated if omitted. */
+            password?: string | null;
+            /** @description `viewer`, `operator` or `admin`. */
+            role: components["schemas"]["Role"];
+        };
+        /** @description Body of `POST /restarts`. */
+        NewAgentRestart: {
+            /** @description These agents, by instance_uid. Excludes `selector`. */
+            agents?: string[] | null;
+            /** @description The agents that match; empty: every agent. Excludes `agents`. */
+            selector?: string | null;
+            /**
+             * Format: int64
+             * @description How long agents have to come back: 1 to 3600. Default: 120.
+             */
+            timeout_seconds?: number | null;
+        };
+        /** @description Body of `POST /api-tokens`. */
+        NewApiToken: {
+            /** @description Lifetime, such as `90s`, `15m`, `12h` or `90d`. Omitted or `null`: no expiry. */
+            expires_in?: string | null;
+            /** @description 1 to 100 characters. */
+            label: string;
+            /** @description `viewer`, `operator` or `admin`; cannot exceed the caller's role. */
+            role: components["schemas"]["Role"];
+        };
+        /** @description Body of `POST /assignments`. */
+        NewAssignment: {
+            /**
+             * Format: int32
+             * @description 1 to 100. Default: 10.
+             */
+            batch_percent?: number | null;
+            /** @description A configuration's name, `package/NAME` or `connection/NAME`. */
+            config: string;
+            /**
+             * Format: int32
+             * @description Default: 0.
+             */
+            priority?: number | null;
+            /**
+             * Format: int32
+             * @description Default: the latest.
+             */
+            revision?: number | null;
+            /** @description Agent selector; empty matches every agent. */
+            selector: string;
+            /** @description For this rollout, and the default for later ones. */
+            strategy?: components["schemas"]["RolloutStrategy"];
+        };
+        /** @description Body of `POST /backups`. */
+        NewBackup: {
+            /** @description How and where. */
+            options?: components["schemas"]["BackupOptions"];
+            /** @description The project. */
+            project: string;
+            /** @description The volume's name, or its ID if several hosts have a volume of that name. */
+            volume: string;
+        };
+        /** @description Body of `POST /configs`. */
+        NewConfig: {
+            /** @description Description. */
+            description?: string | null;
+            /** @description 1 to 64 files, at most 1 MiB in total. */
+            files: components["schemas"]["NewFile"][];
+            /** @description Message for the first revision. */
+            message?: string | null;
+            /** @description Its name: `[a-z0-9][a-z0-9._-]{0,62}`. */
+            name: string;
+        };
+        /** @description Body of `POST /agents/{uid}/custom-messages`. */
+        NewCustomMessage: {
+            /** @description A custom capability that the agent announced. */
+            capability: string;
+            /** @description The payload, base64; at most 256 KiB decoded. */
+            content?: string;
+            /** @description The message type, at most 256 bytes. */
+            type: string;
+        };
+        /** @description Body of `POST /domains`. Omitted options have the defaults of `x-muster.domains`. */
+        NewDomain: {
+            /** @description Whether it gets a certificate and HTTP redirects to HTTPS. */
+            https?: boolean | null;
+            /**
+             * Format: int64
+             * @description Largest request body; 0 for no limit.
+             */
+            max_body_bytes?: number | null;
+            /** @description The DNS name. */
+            name: string;
+            /** @description Path prefix; `/` for all paths. */
+            path?: string | null;
+            /**
+             * Format: int32
+             * @description Container port.
+             */
+            port?: number | null;
+            /** @description The project. */
+            project: string;
+            protocol?: components["schemas"]["DomainProtocol"] | null;
+            /** @description The service. */
+            service: string;
+            /** @description Whether the prefix is removed from forwarded requests. */
+            strip_path?: boolean | null;
+            /**
+             * Format: int64
+             * @description Longest wait for response headers.
+             */
+            timeout_ms?: number | null;
+        };
+        /** @description A file of a configuration, as it is sent to the server. */
+        NewFile: {
+            /** @description Its text. */
+            body: string;
+            /** @description MIME type. Default: inferred from the name. */
+            content_type?: string | null;
+            /** @description Its name: at most 255 bytes, relative, without `..`. Empty only when there is no other file. */
+            name?: string;
+        };
+        /** @description Body of `POST /host-upgrades`. */
+        NewHostUpgrade: {
+            /**
+             * Format: int32
+             * @description The most hosts in one wave. Default: 50.
+             * @default null
+             */
+            batch_size?: number | null;
+            /**
+             * @description One binary per architecture.
+             * @default []
+             */
+            binaries?: components["schemas"]["AgentBinary"][];
+            /**
+             * @description Returns the plan and changes nothing. The binaries need not be uploaded.
+             * @default false
+             */
+            dry_run?: boolean;
+            /**
+             * @description Host names or IDs, in the order to upgrade them. Default: all hosts, by name.
+             * @default []
+             */
+            hosts?: string[];
+            /**
+             * Format: int32
+             * @description How long a new agent has to connect before its host rolls back, 10 to 3600. Default: 120.
+             * @default null
+             */
+            timeout_seconds?: number | null;
+        };
+        /** @description Body of `POST /join-tokens`. */
+        NewJoinToken: {
+            /**
+             * Format: int64
+             * @description Lifetime in seconds. Default: one hour; maximum: one week.
+             */
+            expires_in_seconds?: number | null;
+            /** @description The host that a rebuilt machine replaces. Its name and workloads are kept. */
+            for_host?: string | null;
+            /** @description Name for the new host. Default: its hostname. */
+            host_name?: string | null;
+        };
+        /** @description Body of `PUT /agents/{uid}/config`: pins one agent to a revision. */
+        NewOverride: {
+            /** @description The configuration's name. */
+            config: string;
+            /**
+             * Format: int32
+             * @description Default: the latest.
+             */
+            revision?: number | null;
+        };
+        /** @description A new password for another user. */
+        NewPassword: boolean | string;
+        /** @description Body of `POST /restores`. */
+        NewRestore: {
+            /**
+             * @description Backup IDs, one per volume. The services switch to all of the new volumes at once.
+             * @default []
+             */
+            backups?: string[];
+            /**
+             * @description Check the request and return the plan, and change nothing.
+             * @default false
+             */
+            dry_run?: boolean;
+            /**
+             * @description When a service moves, start it with empty copies of the volumes that are not restored.
+             * @default false
+             */
+            empty_volumes?: boolean;
+            /**
+             * @description The host to restore on. Default: the volume's host if it is online, else any eligible host.
+             * @default null
+             */
+            host?: string | null;
+            /**
+             * @description The project to restore into. Default: the one that was backed up.
+             * @default null
+             */
+            project?: string | null;
+            /**
+             * @description Overrides the command that loads a dump.
+             * @default null
+             */
+            restore_command?: string | null;
+        };
+        /** @description Body of `POST /configs/{name}/revisions`. */
+        NewRevision: {
+            /**
+             * Format: int32
+             * @description The base revision. The request is rejected if it is no longer the latest.
+             */
+            based_on?: number | null;
+            /** @description All files, including unchanged ones. */
+            files: components["schemas"]["NewFile"][];
+            /** @description Revision message. */
+            message?: string | null;
+        };
+        /** @description Body of `POST /tokens`. */
+        NewToken: {
+            /**
+             * Format: int64
+             * @description Seconds until it stops enrolling new agents. Omitted or `null`: never.
+             */
+            expires_in_seconds?: number | null;
+            /** @description 1 to 100 characters. */
+            label: string;
+        };
+        /** @description Body of `POST /views`. */
+        NewView: {
+            /** @description 1 to 100 characters. */
+            name: string;
+            /** @description The saved query. */
+            query: components["schemas"]["ViewQuery"];
+        };
+        /** @description Body of `POST /webhooks`. */
+        NewWebhook: {
+            /** @description The event types to send; empty means all. */
+            events?: string[];
+            /** @description Up to 63 letters, digits, `-` and `_`. */
+            name: string;
+            /** @description An http or https URL. */
+            url: string;
+        };
+        /** @description The configuration offered to an agent. */
+        Offered: {
+            /** @description Its name. */
+            config: string;
+            /** @description Its files, secrets masked. */
+            files: components["schemas"]["ConfigFile"][];
+            /** @description The hash that the agent reports for it, hex. */
+            hash: string;
+            /**
+             * Format: int32
+             * @description Number of the revision.
+             */
+            revision: number;
+        };
+        /** @enum {string} */
+        OnFailure: "pause" | "rollback";
+        /** @enum {string} */
+        OutageStage: "silent" | "held" | "offline" | "failed_over";
+        /** @enum {string} */
+        OutputStream: "out" | "err";
+        /** @enum {string} */
+        Overlap: "skip" | "queue" | "replace" | "allow";
+        /** @description Response of `PUT /agents/{uid}/config`. */
+        Override: {
+            /** @description The configuration's name. */
+            config: string;
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Who pinned it. */
+            created_by: string;
+            /**
+             * Format: int32
+             * @description The revision that the agent is pinned to.
+             */
+            revision: number;
+        };
+        /** @description Response of `GET /overview`. */
+        Overview: {
+            /** @description Agent counts by state. */
+            agents: components["schemas"]["AgentCounts"];
+            /** @description SHA-256 of the CA's public key (SPKI), hex; `null` without TLS or with a custom certificate. */
+            ca_fingerprint: string | null;
+            /** @description Agent counts by configuration state. */
+            config: components["schemas"]["ConfigCounts"];
+            /**
+             * @description The 10 most frequent errors of agents that failed in the last hour and are still failing. Reset when
+             *     the server restarts.
+             */
+            failures: components["schemas"]["Failure"][];
+            /** @description The URL that agents connect to. */
+            opamp_endpoint: string;
+            /** @description The URL of console and API. */
+            public_url: string;
+            /**
+             * @description When the data was restored from a backup; `null` if never. Changes between the backup and the restore
+             *     are unknown to the server.
+             */
+            restored_at: string | null;
+            /** @description Assignments in progress: `rolling`, `paused` or `clearing`. */
+            rollouts: components["schemas"]["Assignment"][];
+            /**
+             * Format: int64
+             * @description Seconds since the server started.
+             */
+            uptime_seconds: number;
+            /** @description The server's version. */
+            version: string;
+            /** @description The most frequent versions, at most 20. */
+            versions: components["schemas"]["VersionCount"][];
+        };
+        /** @description A package with its versions. */
+        Package: {
+            /**
+             * Format: int64
+             * @description Number of assignments.
+             */
+            assignments: number;
+            /** @description The name that agents see. */
+            name: string;
+            /** @description `top-level` or `addon`. */
+            type: components["schemas"]["PackageType"];
+            /** @description Most recently created first. */
+            versions: components["schemas"]["PackageVersion"][];
+        };
+        /** @description A version's file for one platform. */
+        PackageFile: {
+            /** @description `os/arch`, or `any`. */
+            platform: string;
+            /** @description SHA-256 of the content, in hexadecimal. */
+            sha256: string;
+            /** @description Whether it has a signature. Agents verify signatures; the server does not. */
+            signed: boolean;
+            /**
+             * Format: int64
+             * @description Size in bytes.
+             */
+            size: number;
+        };
+        /** @description Response of `GET /packages`. */
+        PackageList: {
+            /** @description All packages, by name. */
+            items: components["schemas"]["Package"][];
+        };
+        /** @enum {string} */
+        PackageType: "top-level" | "addon";
+        /** @description One version of a package. */
+        PackageVersion: {
+            /** @description Who created it. */
+            author: string;
+            /** @description When it was created, RFC 3339. */
+            created_at: string;
+            /** @description One file per platform. */
+            files: components["schemas"]["PackageFile"][];
+            /**
+             * Format: int32
+             * @description The revision number to use in assignments.
+             */
+            revision: number;
+            /** @description The version that agents see. */
+            version: string;
+        };
+        /** @description Body of `POST /session/password`. */
+        PasswordChange: {
+            /** @description The current password. */
+            current: string;
+            /** @description The new password: at least 12 characters, at most 1,024 bytes. */
+            new: string;
+        };
+        /** @description Why a rollout is paused. */
+        Pause: {
+            /** @description The instance_uid of the agent that stopped it. */
+            agent: string | null;
+            /** @description `service.name` of that agent. */
+            agent_name: string | null;
+            /** @description `host.name` of that agent. */
+            host: string | null;
+            /**
+             * @description `failed`, `health lost`, `no answer`, `left`, `restart loop`, `disconnected`, `telemetry`, `no canary` or
+             *     `operator`.
+             */
+            kind: components["schemas"]["PauseKind"];
+            /** @description Human-readable reason. */
+            text: string;
+        };
+        /** @enum {string} */
+        PauseKind: "failed" | "health lost" | "no answer" | "left" | "operator" | "restart loop" | "disconnected" | "telemetry" | "no canary";
+        /** @description Data flows from every receiver through the processors, in order, to every exporter. */
+        Pipeline: {
+            change: components["schemas"]["ChangeKind"] | null;
+            /** @description Exporters, and connectors to other pipelines. */
+            exporters: components["schemas"]["PipelineNode"][];
+            health: components["schemas"]["PipelineHealth"] | null;
+            /** @description Such as `traces/backend`. */
+            name: string;
+            /** @description Processors. */
+            processors: components["schemas"]["PipelineNode"][];
+            /** @description Receivers, and connectors from other pipelines. */
+            receivers: components["schemas"]["PipelineNode"][];
+            /** @description Its name up to the slash, such as `traces`, `metrics` or `logs`. */
+            signal: string;
+        };
+        /** @description Response of `GET /agents/{uid}/pipelines` and `GET /configs/{name}/pipelines`. */
+        PipelineGraph: {
+            /** @description When the agent last sent its own metrics to the server, RFC 3339; `null` if not in the last 10 minutes. */
+            metrics_at: string | null;
+            /** @description Up to 200 pipelines; empty unless this is a Collector configuration. */
+            pipelines: components["schemas"]["Pipeline"][];
+        };
+        /** @description The health of a pipeline or component. */
+        PipelineHealth: {
+            /** @description The last error, with secrets masked. */
+            error: string | null;
+            /** @description Whether it works. */
+            healthy: boolean;
+            /** @description The agent's own status text. */
+            status: string;
+        };
+        /** @description A component in a pipeline. */
+        PipelineNode: {
+            change: components["schemas"]["ChangeKind"] | null;
+            health: components["schemas"]["PipelineHealth"] | null;
+            /** @description Such as `otlp/backend`. */
+            id: string;
+            /** @description `receiver`, `processor`, `exporter` or `connector`. */
+            kind: components["schemas"]["Area"];
+            throughput: components["schemas"]["Throughput"] | null;
+        };
+        /** @description What a deployment would do. */
+        Plan: {
+            /** @description Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these. */
+            destructive: string[];
+            /** @description The project. */
+            project: string;
+            /** @description Reasons the deployment would be rejected; empty if it can start. */
+            refusals: string[];
+            /** @description Each service, by name. */
+            services: components["schemas"]["PlannedService"][];
+            /** @description Human-readable plan, one line per action. */
+            text: string[];
+            /** @description Warnings, with the file position if available. */
+            warnings: string[];
+        };
+        /** @description What a deployment would do to a service. */
+        PlannedService: {
+            /** @description `new`, `changed`, `scaled`, `unchanged`, `removed`. */
+            change: components["schemas"]["ServiceChange"];
+            /** @description Human-readable changes, such as `image nginx:1 → nginx:2`. */
+            changes: string[];
+            /** @description Where its replicas would run. */
+            hosts: string[];
+            /** @description Its name. */
+            name: string;
+            /**
+             * Format: int32
+             * @description Replicas after.
+             */
+            replicas_after: number;
+            /**
+             * Format: int32
+             * @description Replicas before.
+             */
+            replicas_before: number;
+            /** @description Human-readable update strategy. */
+            update: string;
+        };
+        /** @description Response of `POST /assignments/preview`. */
+        Preview: {
+            /** @description The first agents; those that would change come first. */
+            agents: components["schemas"]["PreviewAgent"][];
+            /**
+             * Format: int32
+             * @description How many batches the rollout would have.
+             */
+            batches: number;
+            /**
+             * Format: int64
+             * @description Of those, how many do not have it yet.
+             */
+            changes: number;
+            /**
+             * Format: int64
+             * @description How many would get this revision from this assignment.
+             */
+            gets: number;
+            /**
+             * Format: int64
+             * @description How many match and cannot be configured.
+             */
+            incapable: number;
+            /**
+             * Format: int64
+             * @description Number of agents that match the selector.
+             */
+            matched: number;
+            /**
+             * Format: int64
+             * @description Of those, how many are disconnected and get it on reconnect.
+             */
+            offline: number;
+            /**
+             * Format: int64
+             * @description How many match but have a higher-priority assignment.
+             */
+            outranked: number;
+            /**
+             * Format: int64
+             * @description How many match and are pinned to a revision.
+             */
+            overridden: number;
+            /**
+             * Format: int64
+             * @description Total count.
+             */
+            total: number;
+        };
+        /** @description What would happen to one agent. */
+        PreviewAgent: {
+            /** @description `connected`, `silent` or `disconnected`. */
+            connection: components["schemas"]["ConnectionState"];
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description Its identity. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+            now: components["schemas"]["RevisionRef"] | null;
+            /** @description `gets`, `has it`, `offline`, `not configurable`, `outranked` or `overridden`. */
+            outcome: components["schemas"]["PreviewEffect"];
+            /** @description Explanation of the outcome, if needed. */
+            reason: string | null;
+            state: components["schemas"]["ConfigState"] | null;
+        };
+        /** @enum {string} */
+        PreviewEffect: "gets" | "has it" | "offline" | "not configurable" | "outranked" | "overridden";
+        /** @description Body of `POST /assignments/preview`: a dry run of creating or updating an assignment. */
+        PreviewRequest: {
+            /** @description The assignment to update. Omit to preview a new one. */
+            assignment?: string | null;
+            /**
+             * Format: int32
+             * @description 1 to 100. Default: 10.
+             */
+            batch_percent?: number | null;
+            /** @description A configuration's name, `package/NAME` or `connection/NAME`. */
+            config: string;
+            /**
+             * Format: int32
+             * @description Maximum number of agents to list, 0 to 500. Default: 100.
+             */
+            limit?: number | null;
+            /**
+             * Format: int32
+             * @description Default: 0.
+             */
+            priority?: number | null;
+            /**
+             * Format: int32
+             * @description Default: the latest.
+             */
+            revision?: number | null;
+            /** @description Agent selector; empty matches every agent. */
+            selector: string;
+            /** @description As in the request that starts the rollout. */
+            strategy?: components["schemas"]["RolloutStrategy"];
+        };
+        /** @description Problem details of a failed request. */
+        Problem: {
+            /** @description Explanation of this occurrence, with the fix if known. */
+            detail: string;
+            /** @description The invalid query parameter, path segment or body field. */
+            field?: string | null;
+            /** @description Per-file problems, when configuration files were rejected. */
+            problems?: components["schemas"]["ConfigProblem"][];
+            /**
+             * Format: int32
+             * @description The HTTP status.
+             */
+            status: number;
+            /** @description Short summary of the problem type, the same for every occurrence. */
+            title: string;
+            /** @description A stable name for the kind of problem: `urn:muster:problem:<word>`. */
+            type: string;
+        };
+        /** @description Agent counts of an assignment. */
+        Progress: {
+            /**
+             * Format: int64
+             * @description Agents running the target revision.
+             */
+            applied: number;
+            /**
+             * Format: int64
+             * @description Agents that have not responded to the offer, or are applying it.
+             */
+            applying: number;
+            /**
+             * Format: int64
+             * @description Matching agents that are configurable and not assigned anything else.
+             */
+            eligible: number;
+            /**
+             * Format: int64
+             * @description Agents that failed to apply it.
+             */
+            failed: number;
+            /**
+             * Format: int64
+             * @description Agents that do not accept remote configuration.
+             */
+            incapable: number;
+            /**
+             * Format: int64
+             * @description Agents that match the selector.
+             */
+            matched: number;
+            /**
+             * Format: int64
+             * @description Disconnected agents.
+             */
+            offline: number;
+            /**
+             * Format: int64
+             * @description Agents with a higher-priority assignment or an override.
+             */
+            outranked: number;
+            /**
+             * Format: int64
+             * @description Eligible agents released for the target revision.
+             */
+            released: number;
+            /**
+             * Format: int64
+             * @description Connected agents not yet released.
+             */
+            waiting: number;
+        };
+        /** @description A project. */
+        Project: {
+            /** @description RFC 3339. */
+            created_at: string;
+            deployment: components["schemas"]["Deployment"] | null;
+            /** @description Its name. */
+            name: string;
+            /** @description Its services. */
+            services: components["schemas"]["Service"][];
+            /** @description Volumes with the hosts that they are on. */
+            volumes: components["schemas"]["Volume"][];
+        };
+        /** @description Response of `GET /projects`. */
+        ProjectList: {
+            /** @description Sorted by name. */
+            items: components["schemas"]["Project"][];
+        };
+        /** @description Body of `POST /images/prune`. */
+        PruneImages: {
+            /**
+             * @description Report what would be deleted, and delete nothing.
+             * @default false
+             */
+            dry_run?: boolean;
+            /**
+             * Format: int32
+             * @description Keep the images of only this many releases per service, besides those that run. Default: all.
+             * @default null
+             */
+            keep_releases?: number | null;
+            /**
+             * Format: int64
+             * @description Keep anything pushed within this many seconds. Default: one day.
+             * @default null
+             */
+            older_than_seconds?: number | null;
+        };
+        /** @description Response of `POST /images/prune`. */
+        PrunedImages: {
+            /**
+             * Format: int64
+             * @description Size of the deleted layers.
+             */
+            freed_bytes: number;
+            /** @description The deleted manifests, as `REPOSITORY@DIGEST`. */
+            manifests: string[];
+        };
+        /** @description Body of `POST /assignments/{id}/pause` and `/abort`. */
+        Reason: {
+            /** @description The reason to record. */
+            reason?: string | null;
+        };
+        /** @description A credential for a registry, without its password. */
+        Registry: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Who set it. */
+            created_by: string;
+            /** @description Host and port as written in image references; `docker.io` for images without a registry. */
+            registry: string;
+            /** @description Registry username. */
+            username: string;
+        };
+        /** @description The hosts and projects that get a registry credential. */
+        RegistryGrant: {
+            /** @description Host names, `@admin` for hosts that joined with an admin's token, or `@all`. */
+            hosts: string[];
+            /** @description Project names, or `@all`. */
+            projects: string[];
+            /** @description The credential's registry. */
+            registry: string;
+        };
+        /** @description Body of `PATCH /registry-grants/{registry}`. A list replaces the current one; an omitted list is unchanged. */
+        RegistryGrantChange: {
+            /**
+             * @description Host names or IDs, `@admin` or `@all`.
+             * @default null
+             */
+            hosts?: string[] | null;
+            /**
+             * @description Project names, or `@all`.
+             * @default null
+             */
+            projects?: string[] | null;
+        };
+        /** @description Response of `GET /registry-grants`. */
+        RegistryGrantList: {
+            /** @description One for each registry credential, sorted by registry. */
+            items: components["schemas"]["RegistryGrant"][];
+        };
+        /** @description Response of `GET /registries`. */
+        RegistryList: {
+            /** @description Sorted by registry. */
+            items: components["schemas"]["Registry"][];
+        };
+        /** @description A release of a service. */
+        Release: {
+            /** @description Who created it. */
+            author: string;
+            /** @description Human-readable changes from the previous release. */
+            changes: string[];
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Whether this is the service's current release. */
+            current: boolean;
+            /** @description The image. */
+            image: string;
+            /** @description Deployment message. */
+            message: string;
+            /**
+             * Format: int32
+             * @description Its number.
+             */
+            number: number;
+            /**
+             * Format: int32
+             * @description How many replicas it has.
+             */
+            replicas: number;
+            /** @description Whether it was ever deployed successfully with at least one replica. */
+            served: boolean;
+        };
+        /** @description Response of `GET /services/{project}/{service}/releases`. */
+        ReleaseList: {
+            /** @description Newest first. */
+            items: components["schemas"]["Release"][];
+        };
+        /** @description An agent's reported remote configuration status. */
+        RemoteConfig: {
+            /** @description Why it failed. */
+            error: string | null;
+            /** @description `unset`, `applied`, `applying` or `failed`. */
+            status: components["schemas"]["RemoteConfigState"];
+        };
+        /** @enum {string} */
+        RemoteConfigState: "unset" | "applied" | "applying" | "failed";
+        /** @description The remote configuration's status in full. */
+        RemoteConfigStatus: {
+            /** @description Why it failed. */
+            error: string | null;
+            /** @description Hash of the configuration that this status refers to, hex. */
+            hash: string;
+            /** @description `unset`, `applied`, `applying` or `failed`. */
+            status: components["schemas"]["RemoteConfigState"];
+        };
+        /** @description A replica. */
+        Replica: {
+            /** @description Its addresses within the project. */
+            addresses: string[];
+            /** @description Container ID. */
+            container: string | null;
+            /**
+             * Format: int64
+             * @description Exit code.
+             */
+            exit_code: number | null;
+            /** @description The host's name. */
+            host: string;
+            /** @description Whether its host is connected; if not, other fields keep their last known values. */
+            host_online: boolean;
+            /** @description Its identifier. */
+            id: string;
+            /** @description Its last log lines, if it failed. */
+            last_lines: string[];
+            /** @description Its container's name. */
+            name: string;
+            /**
+             * Format: int32
+             * @description Its number within the service.
+             */
+            number: number;
+            /** @description Lifecycle phase: `preparing`, `starting`, `serving`, `draining` or `removing`. */
+            phase: components["schemas"]["ReplicaPhase"];
+            /** @description The project. */
+            project: string;
+            /** @description What is wrong with it. */
+            reason: string | null;
+            /**
+             * Format: int32
+             * @description The number of its release.
+             */
+            release: number;
+            /**
+             * Format: int64
+             * @description Number of restarts by the engine.
+             */
+            restarts: number;
+            /** @description The service. */
+            service: string;
+            /** @description When it was started, RFC 3339. */
+            started_at: string | null;
+            /**
+             * @description `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed`,
+             *     `replaced` (by a copy on another host) or `stranded`. A replica is stranded if its host is offline, has not
+             *     connected since the server started, or has no reachable engine; other fields keep their last known values.
+             */
+            state: components["schemas"]["ReplicaStatus"];
+        };
+        /** @enum {string} */
+        ReplicaPhase: "preparing" | "starting" | "serving" | "draining" | "removing";
+        /** @description Where a replica is, and why. */
+        ReplicaPlacement: {
+            /** @description Its host's name. */
+            host: string;
+            /** @description Its ID. */
+            id: string;
+            /**
+             * Format: int32
+             * @description Its number.
+             */
+            number: number;
+            /** @description Why it does not fail over; absent if it does. */
+            pinned_by: string | null;
+            /** @description The placement rule that applies to it. */
+            reason: string;
+        };
+        /** @enum {string} */
+        ReplicaStatus: "starting" | "healthy" | "running" | "unhealthy" | "stopped" | "completed" | "failed" | "replaced" | "stranded";
+        /** @enum {string} */
+        RestartState: "requested" | "restarted" | "reconnected" | "unhealthy" | "timed out" | "offline" | "unsupported" | "unapproved";
+        /** @description One agent of a restart. */
+        RestartedAgent: {
+            /** @description `host.name`. */
+            host: string | null;
+            /** @description The agent. */
+            instance_uid: string;
+            /** @description `service.name`. */
+            name: string | null;
+            /**
+             * @description `requested`, then `restarted`, `reconnected`, `unhealthy` or `timed out`. An agent that was not sent the command
+             *     is `offline`, `unsupported` or `unapproved`.
+             */
+            state: components["schemas"]["RestartState"];
+        };
+        /** @description A restore into new volumes, and the switch to them. */
+        Restore: {
+            /** @description The backups' IDs. */
+            backups: string[];
+            /** @description When it started, RFC 3339. */
+            created_at: string;
+            /** @description Who started it. */
+            created_by: string;
+            /** @description Why it failed. */
+            error: string | null;
+            /** @description When it ended, RFC 3339. */
+            finished_at: string | null;
+            /** @description The host of the new volumes. */
+            host: string;
+            /** @description Its ID. */
+            id: string;
+            /** @description The project. */
+            project: string;
+            /** @description The services that restart. */
+            services: string[];
+            /** @description `planned` (dry run), `copying`, `starting`, `loading` (a dump), `succeeded` or `failed`. */
+            state: components["schemas"]["RestoreState"];
+            /** @description The volumes' names, in the same order. */
+            volumes: string[];
+        };
+        /** @description Response of `GET /restores`. */
+        RestoreList: {
+            /** @description Newest first. */
+            items: components["schemas"]["Restore"][];
+        };
+        /** @enum {string} */
+        RestoreState: "planned" | "copying" | "starting" | "loading" | "succeeded" | "failed";
+        /** @description A revision in full. */
+        Revision: {
+            /** @description The author. */
+            author: string;
+            /** @description The configuration's name. */
+            config: string;
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Its files, by name. */
+            files: components["schemas"]["File"][];
+            /** @description The hash that agents report for it, hex. */
+            hash: string;
+            /** @description Message; may be empty. */
+            message: string;
+            /**
+             * Format: int32
+             * @description Revision number, starting at 1.
+             */
+            number: number;
+        };
+        /** @description Response of `GET /configs/{name}/revisions`. */
+        RevisionList: {
+            /** @description Every revision, newest first. */
+            items: components["schemas"]["RevisionSummary"][];
+        };
+        /** @description A reference to a revision. */
+        RevisionRef: {
+            /** @description The configuration's name. */
+            config: string;
+            /**
+             * Format: int32
+             * @description The revision's number.
+             */
+            revision: number;
+        };
+        /** @description Summary of a revision. */
+        RevisionSummary: {
+            /**
+             * Format: int64
+             * @description Number of assignments that use this revision.
+             */
+            assignments: number;
+            /** @description The author. */
+            author: string;
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Its files without their text. */
+            files: components["schemas"]["FileSummary"][];
+            /** @description The hash that agents report for it, hex. */
+            hash: string;
+            /** @description Message; may be empty. */
+            message: string;
+            /**
+             * Format: int32
+             * @description Revision number, starting at 1.
+             */
+            number: number;
+        };
+        /** @enum {string} */
+        Role: "viewer" | "operator" | "admin";
+        /** @description Body of `POST /services/{project}/{service}/rollback`. */
+        Rollback: {
+            /** @description Deployment message. */
+            message?: string;
+            /**
+             * Format: int32
+             * @description Target release. Default: the latest successful release before the current one.
+             */
+            to?: number | null;
+        };
+        /** @description A rollout at one moment. */
+        RolloutPoint: {
+            /** @description RFC 3339 timestamp. */
+            at: string;
+            /**
+             * Format: int64
+             * @description Of those, how many failed a gate.
+             */
+            failed: number;
+            /**
+             * Format: int64
+             * @description Of those, how many run the revision and have passed every gate so far.
+             */
+            healthy: number;
+            /**
+             * Format: double
+             * @description The same for the assignment's other agents.
+             */
+            others_sent_per_second: number | null;
+            /**
+             * Format: int64
+             * @description Agents that were released.
+             */
+            released: number;
+            /**
+             * Format: int64
+             * @description Of those, how many are back on their previous revision.
+             */
+            reverted: number;
+            /**
+             * Format: int32
+             * @description How many stages were released.
+             */
+            stage: number;
+            /** @description The assignment's state. */
+            state: components["schemas"]["AssignmentState"];
+            /**
+             * Format: double
+             * @description Mean items sent per second by a released agent; `null` without own metrics.
+             */
+            updated_sent_per_second: number | null;
+        };
+        /** @description Where the current or last rollout stands. */
+        RolloutStage: {
+            /**
+             * Format: int64
+             * @description Agents that failed a gate and count against the failure budget.
+             */
+            failures: number;
+            /**
+             * Format: int64
+             * @description How many the budget allows for the agents released so far.
+             */
+            failures_allowed: number;
+            /**
+             * Format: int64
+             * @description Agents that it cannot return, because the server does not have what they ran before.
+             */
+            not_reverted: number;
+            /**
+             * Format: int32
+             * @description How many stages were released.
+             */
+            number: number;
+            phase: components["schemas"]["StagePhase"] | null;
+            /**
+             * Format: int64
+             * @description Agents that an automatic rollback returns to their previous revision.
+             */
+            reverted: number;
+            /** @description While `soaking`, when that ends at the earliest, RFC 3339. */
+            soak_ends_at: string | null;
+            /** @description When the rollout started, RFC 3339. */
+            started_at: string;
+            /**
+             * Format: int64
+             * @description Released agents that the telemetry gate watches.
+             */
+            telemetry_agents: number;
+        };
+        /** @description How a rollout proceeds. In a request, omitted fields keep the assignment's value or the default. */
+        RolloutStrategy: {
+            /** @default null */
+            approval?: components["schemas"]["StageApproval"] | null;
+            /**
+             * @description A selector for the agents of an extra first stage. Empty: none.
+             * @default null
+             */
+            canary?: string | null;
+            /**
+             * @description How many agents may fail: a count such as `2`, or a share of the released agents such as `5%`. Default: `0`.
+             * @default null
+             */
+            failure_budget?: string | null;
+            /**
+             * Format: int64
+             * @description The same for later stages. Default: a quarter of `soak_seconds`.
+             * @default null
+             */
+            later_soak_seconds?: number | null;
+            /** @default null */
+            on_failure?: components["schemas"]["OnFailure"] | null;
+            /**
+             * Format: int64
+             * @description How long the first stage must stay healthy, up to 7 days. Default: 60, or 0 for a single batch of 100%.
+             * @default null
+             */
+            soak_seconds?: number | null;
+            /**
+             * @description Up to 20 increasing, cumulative percentages, such as `[1, 10, 50]`; a final 100 is implied. Empty: equal
+             *     batches of `batch_percent`.
+             * @default null
+             */
+            stages?: number[] | null;
+            /**
+             * @description Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
+             * @default null
+             */
+            telemetry_gate?: boolean | null;
+        };
+        /** @description Response of `GET /assignments/{id}/timeline`. */
+        RolloutTimeline: {
+            /**
+             * @description Samples of the current or last rollout, oldest first: one at each change of stage or state, and one every
+             *     2 seconds or 1% of the rollout's age.
+             */
+            points: components["schemas"]["RolloutPoint"][];
+        };
+        /** @description Response of `POST /tokens/{id}/rotate`. */
+        RotatedToken: {
+            /** @description The rotation. */
+            rotation: components["schemas"]["TokenRotation"];
+            /** @description The new token, shown only once. */
+            token: string;
+        };
+        /** @enum {string} */
+        RotationState: "rotating" | "done" | "cancelled";
+        /** @description Body of `POST /projects/{project}/services/{service}/runs`. */
+        RunJob: {
+            /**
+             * @description A command to run instead of the job's or the service's.
+             * @default null
+             */
+            command?: string[] | null;
+            /**
+             * @description A job that the service defines.
+             * @default null
+             */
+            job?: string | null;
+            /**
+             * Format: int64
+             * @description How long it may run; by default the job's timeout, or one hour.
+             * @default null
+             */
+            timeout_seconds?: number | null;
+        };
+        /** @enum {string} */
+        SaveOutcome: "created" | "changed" | "unchanged";
+        /** @description Body of `POST /services/{project}/{service}/scale`. */
+        Scale: {
+            /**
+             * Format: int32
+             * @description Desired number of replicas.
+             */
+            replicas: number;
+        };
+        /** @description A secret of a project, without its content. */
+        Secret: {
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description Who set it. */
+            created_by: string;
+            /** @description Its name. */
+            name: string;
+            /**
+             * Format: int64
+             * @description Length of the content in bytes.
+             */
+            size_bytes: number;
+            /** @description Services whose current release has it. */
+            used_by: string[];
+            /**
+             * Format: int32
+             * @description Content version, starting at 1.
+             */
+            version: number;
+        };
+        /** @description Response of `GET /projects/{project}/secrets`. */
+        SecretList: {
+            /** @description Sorted by name. */
+            items: components["schemas"]["Secret"][];
+        };
+        /** @description A service. */
+        Service: {
+            /** @description Its identifier. */
+            id: string;
+            /** @description The image. */
+            image: string;
+            /** @description Its name. */
+            name: string;
+            /** @description Published ports, such as `8080/tcp → 80`. */
+            ports: string[];
+            /** @description The project. */
+            project: string;
+            /**
+             * Format: int32
+             * @description Replicas known to be ready. Excludes hosts that are offline or whose engine is not responding.
+             */
+            ready: number;
+            /**
+             * Format: int32
+             * @description The number of the release that it runs; `null`: none yet.
+             */
+            release: number | null;
+            /** @description Its replicas. */
+            replicas: components["schemas"]["Replica"][];
+            /**
+             * @description `healthy`, `running` (no health check), `degraded` (some replicas are failing), `failed` (all are
+             *     failing), `stranded` (no replica's host can report), `updating`, `completed` (exited with 0) or
+             *     `stopped`.
+             */
+            state: components["schemas"]["ServiceState"];
+            /** @description Volumes shared by its replicas; all replicas run on the volumes' host. */
+            volumes: string[];
+            /** @description What it is waiting for, if not all replicas are ready. */
+            waits_for: string | null;
+            /**
+             * Format: int32
+             * @description Desired number of replicas.
+             */
+            wanted: number;
+        };
+        /** @enum {string} */
+        ServiceChange: "new" | "changed" | "scaled" | "unchanged" | "removed";
+        /** @description Response of `GET /services`. */
+        ServiceList: {
+            /** @description Sorted by project and name. */
+            items: components["schemas"]["Service"][];
+        };
+        /** @description Why the replicas of a service are where they are. */
+        ServicePlacement: {
+            /** @description Why a host cannot take another replica, by host name. */
+            refusals: {
+                [key: string]: string;
+            };
+            /** @description Its replicas. */
+            replicas: components["schemas"]["ReplicaPlacement"][];
+        };
+        /** @enum {string} */
+        ServiceState: "healthy" | "running" | "degraded" | "failed" | "stranded" | "updating" | "completed" | "stopped";
+        /** @description Response of `POST` and `GET /session`. */
+        Session: {
+            /** @description The `x-csrf-token` value for cookie-authenticated writes. */
+            csrf: string;
+            /** @description When the session expires, RFC 3339. */
+            expires_at: string;
+            /** @description The bearer token; returned only by a login that requested it. */
+            token?: string | null;
+            /** @description Who is logged in. */
+            user: components["schemas"]["User"];
+        };
+        /** @description Body of `PUT /backup-schedules`. It replaces the volume's schedule. */
+        SetBackupSchedule: {
+            /** @description A cron expression, such as `0 3 * * *`. */
+            cron: string;
+            /** @description How and where. */
+            options?: components["schemas"]["BackupOptions"];
+            /** @description The project. */
+            project: string;
+            retention?: components["schemas"]["BackupRetention"] | null;
+            /** @description An IANA time zone. Default: UTC. */
+            time_zone?: string | null;
+            /** @description The volume's name. */
+            volume: string;
+        };
+        /** @description Body of `PUT /backup-targets/{name}`. The server writes, reads and deletes a test object before it saves the target. */
+        SetBackupTarget: {
+            /** @description The access key's ID. */
+            access_key_id: string;
+            /** @description A CA certificate to trust for the endpoint, in PEM. */
+            ca_pem?: string | null;
+            /** @description The URL of an S3-compatible service. Default: AWS. */
+            endpoint?: string | null;
+            /** @description `s3://BUCKET` or `s3://BUCKET/PREFIX`. */
+            location: string;
+            /** @description Default: `us-east-1`. */
+            region?: string | null;
+            /** @description The secret key. It is never returned. */
+            secret_access_key: string;
+        };
+        /** @description Body of `PUT /registries`. */
+        SetRegistry: {
+            /** @description The password or token. */
+            password: string;
+            /** @description Host and port. */
+            registry: string;
+            /** @description Registry username. */
+            username: string;
+        };
+        /** @description Body of `POST /assignments/{id}/revision`: a rollout to another revision, newer or older. */
+        SetRevision: {
+            /**
+             * Format: int32
+             * @description 1 to 100. Default: the assignment's batch size or stages, or 100 for an older revision.
+             */
+            batch_percent?: number | null;
+            /**
+             * Format: int32
+             * @description The revision's number.
+             */
+            revision: number;
+            /** @description For this rollout only. */
+            strategy?: components["schemas"]["RolloutStrategy"];
+        };
+        /** @description Body of `PUT /projects/{project}/secrets/{name}`. */
+        SetSecret: {
+            /** @description The content (at most 512 KiB), base64-encoded. */
+            content: string;
+        };
+        /** @enum {string} */
+        SettableHostMode: "normal" | "cordoned";
+        /** @enum {string} */
+        Severity: "error" | "warning";
+        /** @enum {string} */
+        StageApproval: "none" | "first" | "every";
+        /** @enum {string} */
+        StagePhase: "applying" | "soaking" | "verifying" | "awaiting approval";
+        /** @description A text message from the server. */
+        StreamEvent: {
+            /** @description Its host's name. */
+            host: string;
+            /** @description The replica, such as `web-1`. */
+            replica: string;
+            /** @enum {string} */
+            type: "opened";
+        } | {
+            /** @enum {string} */
+            type: "eof";
+        } | {
+            /**
+             * Format: int32
+             * @description Its exit code; 128 + N after signal N.
+             */
+            code: number;
+            /** @enum {string} */
+            type: "exit";
+        } | {
+            /** @description The cause. */
+            message: string;
+            /**
+             * Format: int32
+             * @description The equivalent HTTP status.
+             */
+            status: number;
+            /** @enum {string} */
+            type: "error";
+        };
+        /** @description Response of `GET /supervisor/install`. */
+        SupervisorInstall: {
+            /**
+             * @description A shell command that installs the supervisor and its systemd unit. Run it as root, with an enrolment token in
+             *     the exported variable `OPAMP_TOKEN`.
+             */
+            command: string;
+        };
+        /** @description A build, a job run, a backup or a restore. */
+        Task: {
+            /** @description Cancellation was requested, and the host has not confirmed it. */
+            cancelling: boolean;
+            /** @description A job's command; absent if it is the service's, and for viewers. */
+            command: string[] | null;
+            /** @description When it was created (RFC 3339). */
+            created_at: string;
+            /** @description Who started it. */
+            created_by: string;
+            /** @description Why it did not succeed. */
+            error: string | null;
+            /**
+             * Format: int64
+             * @description A job's exit code.
+             */
+            exit_code: number | null;
+            /** @description When it ended. */
+            finished_at: string | null;
+            /** @description The host's name, once one is chosen. */
+            host: string | null;
+            /** @description Its ID. */
+            id: string;
+            /** @description The image that a build pushed, by digest. */
+            image: string | null;
+            /** @description `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`. */
+            kind: components["schemas"]["TaskKind"];
+            /** @description The name of the job or volume; absent for builds and ad hoc commands. */
+            name: string | null;
+            /** @description The project's name. */
+            project: string;
+            /** @description The service's name. */
+            service: string;
+            /** @description When it was handed to its host. */
+            started_at: string | null;
+            /** @description `queued`, `running`, `succeeded`, `failed`, `cancelled`, `timed_out`, `lost` or `skipped`. */
+            state: components["schemas"]["TaskState"];
+        };
+        /** @enum {string} */
+        TaskKind: "build" | "pre_deploy" | "cron" | "one_off" | "backup" | "restore";
+        /** @description A list of tasks. */
+        TaskList: {
+            /** @description The tasks. */
+            items: components["schemas"]["Task"][];
+            /** @description The `before` value for the next page. */
+            next: string | null;
+        };
+        /** @description A piece of a task's log. */
+        TaskLog: {
+            /** @description The task has ended and this is the end of its log. */
+            complete: boolean;
+            /**
+             * Format: int64
+             * @description The `offset` value for the next piece.
+             */
+            next_offset: number;
+            /** @description The task. */
+            task: components["schemas"]["Task"];
+            /** @description The text from the requested offset; at most about 1 MiB. */
+            text: string;
+        };
+        /** @enum {string} */
+        TaskState: "queued" | "running" | "succeeded" | "failed" | "cancelled" | "timed_out" | "lost" | "skipped";
+        /** @description A file with its text. */
+        TextFile: {
+            /** @description The file name used in diagnostics. */
+            name: string;
+            /** @description The content. */
+            text: string;
+        };
+        /** @description Spans, metric points or log records per second, between the agent's last two reports. */
+        Throughput: {
+            /**
+             * Format: double
+             * @description Taken in by a receiver or processor.
+             */
+            accepted: number;
+            /**
+             * Format: double
+             * @description Dropped by an exporter.
+             */
+            failed: number;
+            /**
+             * Format: int64
+             * @description The size of an exporter's queue, in the queue's own unit.
+             */
+            queued: number;
+            /**
+             * Format: double
+             * @description Refused by a receiver.
+             */
+            refused: number;
+            /**
+             * Format: double
+             * @description Passed on by a processor or exporter.
+             */
+            sent: number;
+        };
+        /** @description Response of `GET /agents/{uid}/timeline`. */
+        Timeline: {
+            /**
+             * @description Newest first. Changes by users and API clients come from the audit log; of the agent's own events,
+             *     only the latest of each kind is kept.
+             */
+            items: components["schemas"]["TimelineItem"][];
+        };
+        /** @description An event in an agent's timeline, with its cause. */
+        TimelineItem: {
+            /**
+             * @description What happened: an action of the audit log such as `agent.pin` or `assignment.set-revision`, or
+             *     `agent.first-seen`, `agent.enrolled`, `agent.connected`, `agent.disconnected`, `agent.health`,
+             *     `agent.released`.
+             */
+            action: string;
+            actor: components["schemas"]["AuditActor"] | null;
+            /** @description Relevant values after the change. */
+            after: unknown;
+            /** @description RFC 3339 timestamp. */
+            at: string;
+            /** @description Relevant values before the change, as in the audit log. */
+            before: unknown;
+            /** @description What was changed: `agent/…`, `assignment/7`. */
+            object: string;
+            /** @description Human-readable details, if any. */
+            text: string | null;
+        };
+        /** @description An enrolment token, without its secret. */
+        Token: {
+            /**
+             * Format: int64
+             * @description How many agents are bound to it.
+             */
+            agents: number;
+            /** @description RFC 3339. */
+            created_at: string;
+            /** @description When it stops enrolling new agents; enrolled agents are unaffected. `null`: never. */
+            expires_at: string | null;
+            /** @description Its id, shown in lists and used to revoke it. */
+            id: string;
+            /** @description Label chosen by the operator. */
+            label: string;
+            /** @description The last time that an agent was enrolled with it. */
+            last_used_at: string | null;
+            /** @description Revocation time; `null` if not revoked. */
+            revoked_at: string | null;
+        };
+        /** @description Response of `GET /tokens`. */
+        TokenList: {
+            /** @description Every token, newest first. */
+            items: components["schemas"]["Token"][];
+        };
+        /** @description The replacement of an enrolment token. */
+        TokenRotation: {
+            /** @description The label of both. */
+            label: string;
+            /**
+             * Format: int64
+             * @description Agents that last connected with the new token.
+             */
+            moved: number;
+            /** @description ID of its successor. */
+            new_token: string;
+            /** @description ID of the token that is being replaced. */
+            old_token: string;
+            /**
+             * Format: int64
+             * @description Agents that last connected with the old token.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description Remaining agents that do not accept OpAMP connection settings.
+             */
+            remaining_incapable: number;
+            /**
+             * Format: int64
+             * @description Remaining agents that are disconnected.
+             */
+            remaining_offline: number;
+            /** @description When it started, RFC 3339. */
+            started_at: string;
+            /** @description `rotating`, `done` (the old token was revoked) or `cancelled` (the new one was). */
+            state: components["schemas"]["RotationState"];
+        };
+        /** @description Response of `GET /token-rotations`. */
+        TokenRotationList: {
+            /** @description All rotations, newest first. */
+            items: components["schemas"]["TokenRotation"][];
+        };
+        /** @enum {string} */
+        Transport: "websocket" | "http";
+        /** @enum {string} */
+        TrustAction: "approve" | "reject" | "revoke" | "reset" | "rotate";
+        /** @description Body of `POST /trust/decisions`. */
+        TrustDecision: {
+            /** @description `approve`, `reject`, `revoke`, `reset` or `rotate`. */
+            action: components["schemas"]["TrustAction"];
+            /** @description These agents, by instance_uid. Excludes `selector`. */
+            agents?: string[] | null;
+            /** @description Act only on an agent whose waiting CSR has this fingerprint. */
+            csr_fingerprint?: string | null;
+            /** @description Count without changing anything. */
+            dry_run?: boolean;
+            /** @description The agents that match; empty: every agent. Excludes `agents`. */
+            selector?: string | null;
+        };
+        /** @enum {string} */
+        TrustOrigin: "token" | "bootstrap" | "anonymous";
+        /** @description Response of `POST /trust/decisions`. */
+        TrustOutcome: {
+            /**
+             * Format: int64
+             * @description Of those, the agents that the action applied to.
+             */
+            changed: number;
+            /**
+             * Format: int64
+             * @description Agents selected.
+             */
+            matched: number;
+        };
+        /** @description Who may connect, and which credentials the server issues. */
+        TrustPolicy: {
+            /** @description PEM of the CAs whose client certificates may enrol agents. Empty: none. */
+            bootstrap_ca: string;
+            /** @description What every approved agent is offered: `none`, `certificate` or `token`. */
+            issue: components["schemas"]["IssuedCredential"];
+            /**
+             * Format: int64
+             * @description Lifetime of issued credentials. They are renewed after two thirds of it.
+             */
+            lifetime_seconds: number;
+            /** @description New agents with an enrolment token or bootstrap certificate wait for approval too. */
+            require_approval: boolean;
+            /** @description Agents without any credential may connect and wait for approval. */
+            trust_on_first_use: boolean;
+        };
+        /** @description Body of `PATCH /trust/policy`. Absent fields keep their value. */
+        TrustPolicyChange: {
+            /** @description PEM certificates; empty removes them. */
+            bootstrap_ca?: string | null;
+            issue?: components["schemas"]["IssuedCredential"] | null;
+            /**
+             * Format: int64
+             * @description 10 seconds to 366 days.
+             */
+            lifetime_seconds?: number | null;
+            /** @description Queue new authenticated agents too. */
+            require_approval?: boolean | null;
+            /** @description Accept agents without a credential into the approval queue. */
+            trust_on_first_use?: boolean | null;
+        };
+        /** @enum {string} */
+        TrustState: "pending" | "approved" | "rejected" | "revoked";
+        /** @description Response of `GET /trust` and of every change to the policy, the rules or the client CA. */
+        TrustStatus: {
+            /** @description Client CAs, newest first. Empty until a certificate is needed. */
+            authorities: components["schemas"]["ClientAuthority"][];
+            /**
+             * Format: int64
+             * @description Of those, the agents that still use a credential that is being rotated out.
+             */
+            on_old_credential: number;
+            /**
+             * Format: int64
+             * @description Length of the approval queue.
+             */
+            pending: number;
+            /** @description The policy. */
+            policy: components["schemas"]["TrustPolicy"];
+            /**
+             * Format: int64
+             * @description Agents that use a valid credential of their own.
+             */
+            registered: number;
+            /** @description Auto-approval rules, by name. */
+            rules: components["schemas"]["ApprovalRule"][];
+        };
+        /** @enum {string} */
+        UpgradeState: "running" | "done" | "failed" | "cancelled";
+        /** @description One host in an upgrade. */
+        UpgradedHost: {
+            /** @description The agent's version when the upgrade started. */
+            from_version: string;
+            /** @description The host's ID. */
+            id: string;
+            /** @description The host's name. */
+            name: string;
+            /** @description Why it was skipped, failed or rolled back. */
+            reason: string | null;
+            /** @description `pending`, `downloading`, `restarting`, `upgraded`, `unchanged`, `skipped`, `failed` or `rolled_back`. */
+            state: components["schemas"]["HostUpgradeState"];
+            /** @description The version of the new binary, once the host has verified it. */
+            to_version: string | null;
+            /**
+             * Format: int32
+             * @description Its wave, from 1, once it has started.
+             */
+            wave: number | null;
+        };
+        /** @description A file or directory as a tar archive whose one top-level entry is `root`. A FIFO entry marks a path to leave as it is. */
+        Upload: {
+            /** @description SHA-256 of the blobs that form the archive, in order; at most 128. */
+            chunks: string[];
+            /**
+             * Format: int64
+             * @description How many files and symbolic links it has.
+             */
+            files: number;
+            /**
+             * Format: int64
+             * @description Their total size.
+             */
+            size_bytes: number;
+            /** @description Whether it is one text file, which two replicas can share during an update. */
+            text_file?: boolean;
+        };
+        /** @description Resource usage over the last six hours. */
+        Usage: {
+            /**
+             * Format: int64
+             * @description The time between points.
+             */
+            interval_seconds: number;
+            /** @description Oldest first. */
+            points: components["schemas"]["UsagePoint"][];
+        };
+        /** @description One sample of resource usage. */
+        UsagePoint: {
+            /**
+             * Format: int64
+             * @description Unix time in seconds.
+             */
+            at: number;
+            /**
+             * Format: float
+             * @description CPU cores in use.
+             */
+            cpu: number;
+            /**
+             * Format: float
+             * @description Ingress responses with status 5xx per second.
+             */
+            errors: number;
+            /**
+             * Format: int64
+             * @description Memory in use.
+             */
+            memory_bytes: number;
+            /**
+             * Format: float
+             * @description Ingress requests per second.
+             */
+            requests: number;
+        };
+        /** @description A user who can log in. */
+        User: {
+            /** @description Username. */
+            name: string;
+            /** @description Role: `viewer`, `operator` or `admin`. */
+            role: components["schemas"]["Role"];
+        };
+        /** @description How many agents run a version. */
+        VersionCount: {
+            /**
+             * Format: int64
+             * @description Number of agents.
+             */
+            agents: number;
+            /** @description `service.name`; may be empty. */
+            name: string;
+            /** @description `service.version`; may be empty. */
+            version: string;
+        };
+        /** @description A saved view. */
+        View: {
+            /** @description RFC 3339 timestamp. */
+            created_at: string;
+            /** @description Who created it. */
+            created_by: string;
+            /** @description Its id. */
+            id: string;
+            /** @description Unique name. */
+            name: string;
+            /** @description The saved query. */
+            query: components["schemas"]["ViewQuery"];
+        };
+        /** @description Response of `GET /views`. */
+        ViewList: {
+            /** @description Every view, by name. */
+            items: components["schemas"]["View"][];
+        };
+        /** @description The part of [`crate::agents::AgentQuery`] that a view keeps. */
+        ViewQuery: {
+            /** @description Console column IDs, at most 32; empty for the default columns. */
+            columns?: string[];
+            /** @description Name of the configuration. */
+            config?: string | null;
+            /** @description State of the configuration. */
+            config_state?: string | null;
+            /** @description Health. */
+            health?: string | null;
+            /** @description Free text. */
+            q?: string | null;
+            /** @description Selector over attributes and labels. */
+            selector?: string | null;
+            /** @description Sort order. */
+            sort?: string | null;
+            /** @description State of the connection. */
+            state?: string | null;
+        };
+        /** @description A volume. */
+        Volume: {
+            /** @description The host that it is on. */
+            host: string;
+            /** @description Its name in the project. */
+            name: string;
+            /** @description Whether a service uses it. */
+            used: boolean;
+        };
+        /** @description Response of `GET /volumes`. */
+        VolumeList: {
+            /** @description By project and name. */
+            items: components["schemas"]["HostVolume"][];
+        };
+        /** @enum {string} */
+        VolumeState: "in_use" | "unused" | "restoring" | "replaced" | "deleting";
+        /** @description A webhook. Its URL may hold a credential, so only the origin is shown. */
+        Webhook: {
+            /** @description When (RFC 3339). */
+            created_at: string;
+            /** @description Who created it. */
+            created_by: string;
+            /** @description The event types that it receives; empty means all. */
+            events: string[];
+            last_delivery: components["schemas"]["WebhookDelivery"] | null;
+            /** @description Its name. */
+            name: string;
+            /** @description Scheme, host and port of the URL. */
+            origin: string;
+        };
+        /** @description One event for one webhook. */
+        WebhookDelivery: {
+            /** @description The last attempt (RFC 3339). */
+            attempted_at: string | null;
+            /**
+             * Format: int32
+             * @description Attempts so far.
+             */
+            attempts: number;
+            /** @description When the event happened (RFC 3339). */
+            created_at: string;
+            /** @description Why the last attempt failed. */
+            error: string | null;
+            /** @description The event type. */
+            event: string;
+            /** @description The `webhook-id` header, the same for every attempt. */
+            id: string;
+            /** @description The next attempt (RFC 3339). */
+            next_attempt_at: string | null;
+            /** @description `pending`, `delivered` or `failed`. */
+            state: components["schemas"]["DeliveryState"];
+            /**
+             * Format: int32
+             * @description The HTTP status of the last attempt.
+             */
+            status: number | null;
+            /** @description What happened. */
+            text: string;
+        };
+        /** @description A webhook's latest 100 deliveries. */
+        WebhookDeliveryList: {
+            /** @description Newest first. */
+            items: components["schemas"]["WebhookDelivery"][];
+        };
+        /** @description A list of webhooks. */
+        WebhookList: {
+            /** @description The event types that a webhook can subscribe to. */
+            event_types: string[];
+            /** @description Sorted by name. */
+            items: components["schemas"]["Webhook"][];
+        };
+    };
+    responses: never;
+    parameters: never;
+    requestBodies: never;
+    headers: never;
+    pathItems: never;
+}
+export type $defs = Record<string, never>;
+export type operations = Record<string, never>;
