@@ -23,6 +23,11 @@ pub trait Judge: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Why it is not believed; [`refused`] makes one in words for people.
     fn judge(&self, shown: &Shown<'_>) -> Result<(), Error>;
+
+    /// The `subjectPublicKey` of a certificate that the judge accepts and rustls cannot parse.
+    fn public_key(&self, _leaf: &CertificateDer<'_>) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// What a server shows, and to whom.
@@ -130,6 +135,22 @@ struct Verifier<J> {
     provider: Arc<CryptoProvider>,
 }
 
+impl<J> Verifier<J> {
+    fn verify_with_key(
+        &self,
+        message: &[u8],
+        key: &[u8],
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let mapping = self.provider.signature_verification_algorithms.mapping;
+        let mut algorithms = mapping.iter().filter(|it| it.0 == signed.scheme).flat_map(|it| it.1);
+        match algorithms.any(|it| it.verify_signature(key, message, signed.signature()).is_ok()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+}
+
 impl<J: Judge> ServerCertVerifier for Verifier<J> {
     fn verify_server_cert(
         &self,
@@ -149,6 +170,9 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(key) = self.judge.public_key(certificate) {
+            return self.verify_with_key(message, &key, signature);
+        }
         let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
     }
@@ -159,6 +183,9 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(key) = self.judge.public_key(certificate) {
+            return self.verify_with_key(message, &key, signature);
+        }
         let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
     }

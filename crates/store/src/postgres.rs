@@ -2,7 +2,9 @@
 //!
 //! Each store thread drives its own connection on its own single-threaded runtime.
 
+mod certificate;
 mod connect;
+mod defaults;
 mod dialect;
 mod error;
 mod health;

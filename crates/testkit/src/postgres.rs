@@ -24,6 +24,8 @@ pub struct Postgres {
     host: String,
     port: u16,
     watchdog: Child,
+    /// A shell that stops PgBouncer when its standard input closes.
+    pooler: Option<Child>,
 }
 
 impl Postgres {
@@ -44,7 +46,7 @@ impl Postgres {
         let [_, high, middle, low] = std::process::id().to_be_bytes();
         let (host, port) =
             (format!("127.{}.{middle}.{low}", high + 64), 25432 + STARTED.fetch_add(1, Ordering::Relaxed));
-        let server = Self { directory, host, port, watchdog };
+        let server = Self { directory, host, port, watchdog, pooler: None };
         server.run(
             "initdb",
             &["--no-sync", "--auth=trust", "--username=muster", "--encoding=UTF8", "--locale=C.UTF-8"],
@@ -99,6 +101,33 @@ impl Postgres {
         self.restart();
     }
 
+    /// Starts PgBouncer in front of it, with a database named after each pool mode. Returns the URL without a database.
+    pub fn pgbouncer(&mut self) -> String {
+        let (host, port, own) = (&self.host, self.port, self.port + 1000);
+        let database = |mode| format!("{mode} = host={host} port={port} dbname=postgres pool_mode={mode}\n");
+        let databases = ["session", "transaction", "statement"].map(database).concat();
+        self.write("users", "\"muster\" \"\"\n");
+        self.write(
+            "pgbouncer.ini",
+            &format!(
+                "[databases]\n{databases}[pgbouncer]\nlisten_addr = {host}\nlisten_port = {own}\n\
+                 unix_socket_dir =\nauth_type = trust\nauth_file = data/users\n"
+            ),
+        );
+        let pooler = Command::new("sh")
+            .args(["-c", "/usr/sbin/pgbouncer -q data/pgbouncer.ini & read -r _; kill $!"])
+            .as_owner_of(&self.directory)
+            .stdin(Stdio::piped())
+            .spawn();
+        self.pooler = Some(pooler.unwrap());
+        let listens = |_| {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            std::net::TcpStream::connect((host.as_str(), own)).is_ok()
+        };
+        assert!((0..1500).any(listens), "PgBouncer did not start; run `tools/bootstrap test`");
+        format!("postgres://muster@{host}:{own}")
+    }
+
     /// Runs SQL and returns its rows, with `|` between columns.
     pub fn psql(&self, sql: &str) -> String {
         psql(&self.url(), sql)
@@ -122,7 +151,8 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // Closes the watchdog's input first.
+        // Waiting closes a child's input first.
+        let _ = self.pooler.as_mut().map(Child::wait);
         let _ = self.watchdog.wait();
     }
 }

@@ -1,13 +1,14 @@
 //! Establishes a connection: tries each host and address in turn, then applies the settings of the session's role.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
-use tokio_postgres::{AsyncMessage, Client, Config};
+use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
 
 use super::{ErrorKind, PostgresError, Target};
 
@@ -107,8 +108,7 @@ pub(super) async fn connect(target: &Target, role: &Role) -> Connected {
 
 /// One configuration per address. The driver's own name resolution would call libc, which a static binary must not.
 async fn configs(target: &Target, host: &str, port: u16) -> std::io::Result<Vec<Config>> {
-    let mut config = target.config.clone();
-    config.host(host).port(port);
+    let mut config = target.config_for(host, port);
     if host.starts_with('/') {
         config.ssl_mode(SslMode::Disable);
         return Ok(vec![config]);
@@ -128,10 +128,39 @@ async fn connect_to(config: &Config, target: &Target, role: &Role) -> Connected 
             }
         }
     });
+    if !target.keeps_sessions.load(Relaxed) {
+        require_sessions(&client, config, target).await?;
+        target.keeps_sessions.store(true, Relaxed);
+    }
     client.batch_execute(&role.settings()).await?;
     // Notifications sent while there was no connection are lost.
     if let Some(wake) = wake {
         wake.notify_one();
     }
     Ok((client, driver))
+}
+
+/// Refuses a pooler in transaction or statement mode, where our settings would leak to its other clients. There, two
+/// clients share a backend or one changes backends. The probe leaves nothing behind, not even a prepared statement.
+async fn require_sessions(first: &Client, config: &Config, target: &Target) -> Result<(), PostgresError> {
+    let (second, connection) = config.connect(target.tls.clone()).await?;
+    let probe = async move {
+        let mut backends = [Vec::new(), Vec::new()];
+        for turn in [0, 0, 1, 1, 0, 1, 0, 1] {
+            for message in [first, &second][turn].simple_query("SELECT pg_backend_pid()").await? {
+                if let SimpleQueryMessage::Row(row) = message {
+                    backends[turn].push(row.try_get(0)?.map(str::to_owned));
+                    backends[turn].dedup();
+                }
+            }
+        }
+        Ok::<_, PostgresError>(backends)
+    };
+    let [one, other] = tokio::join!(probe, connection).0?;
+    if one.len() == 1 && other.len() == 1 && one != other {
+        return Ok(());
+    }
+    let message = "this is a connection pooler in transaction or statement mode; connect to PostgreSQL directly, \
+        or use session mode (PgBouncer: pool_mode = session)";
+    Err(PostgresError::new(ErrorKind::Refused, message))
 }

@@ -2,19 +2,34 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tokio_postgres::Config;
 use tokio_postgres::config::TargetSessionAttrs;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::defaults::{self, Env, process_env};
 use super::tls;
 use crate::error::StoreError;
 
 const DEFAULT_PORT: u16 = 5432;
 const DEFAULT_SOCKET: &str = "/var/run/postgresql";
-const OWN_PARAMETERS: [&str; 6] = ["host", "port", "sslmode", "sslrootcert", "sslcert", "sslkey"];
+const OWN_PARAMETERS: [&str; 10] = [
+    "host",
+    "port",
+    "passfile",
+    "gssencmode",
+    "sslmode",
+    "sslrootcert",
+    "sslcert",
+    "sslkey",
+    "sslsni",
+    "ssl_min_protocol_version",
+];
+/// Ignoring one of these would connect elsewhere, or check less than was asked for.
+const UNSUPPORTED: [&str; 5] = ["hostaddr", "require_auth", "requirepeer", "sslcrl", "sslcrldir"];
 const ESCAPE_HINT: &str = "percent-encode special characters in the user name and password";
 
 /// Where and how to connect.
@@ -26,41 +41,49 @@ pub(crate) struct Target {
     pub(super) tls: MakeRustlsConnect,
     /// The URL without its password and parameters.
     pub(crate) location: String,
-}
-
-/// As in libpq: `PGUSER`, or the process's account. The driver would ask NSS for it, which a static binary must not.
-fn default_user() -> Option<String> {
-    let listed = || {
-        let uid = nix::unistd::geteuid().to_string();
-        let passwd = std::fs::read_to_string("/etc/passwd").ok()?;
-        let line = passwd.lines().find(|line| line.split(':').nth(2) == Some(&uid))?;
-        line.split(':').next().map(str::to_owned)
-    };
-    std::env::var("PGUSER").ok().or_else(listed).or_else(|| std::env::var("USER").ok())
+    /// Whether a connection has shown that it keeps its session.
+    pub(super) keeps_sessions: AtomicBool,
+    passfile: Option<String>,
 }
 
 impl Target {
-    /// Reads the certificate files that the URL names, `PGUSER` and `PGPASSWORD`.
+    /// Reads libpq's variables, and the certificate files.
     pub(crate) fn new(url: &str) -> Result<Arc<Self>, StoreError> {
-        let url = Url::parse(url).map_err(StoreError::InvalidUrl)?;
-        let (mode, tls) = tls::configure(&url.own).map_err(StoreError::InvalidUrl)?;
+        Self::with_env(url, &process_env).map(Arc::new).map_err(StoreError::InvalidUrl)
+    }
+
+    fn with_env(url: &str, env: Env<'_>) -> Result<Self, String> {
+        let url = Url::parse(url, env)?;
+        let (mode, tls) = tls::configure(&url.own, env)?;
         let location = url.redacted();
-        let Url { mut config, hosts, .. } = url;
+        let Url { mut config, hosts, mut own } = url;
         if config.get_user().is_none() {
-            let unknown = || StoreError::InvalidUrl("it has no user name; add one or set PGUSER".to_owned());
-            config.user(default_user().ok_or_else(unknown)?);
-        }
-        if let (None, Ok(password)) = (config.get_password(), std::env::var("PGPASSWORD")) {
-            config.password(password);
+            config.user(defaults::user(env).ok_or("it has no user name; add one or set PGUSER")?);
         }
         config.ssl_mode(mode).target_session_attrs(TargetSessionAttrs::ReadWrite);
-        Ok(Arc::new(Self { config, hosts, tls, location }))
+        let passfile = own.remove("passfile").or_else(|| defaults::home_file(".pgpass", env));
+        Ok(Self { config, hosts, tls, location, keeps_sessions: AtomicBool::new(false), passfile })
+    }
+
+    /// The configuration for one host. The password file is read each time, so a password can be rotated.
+    pub(super) fn config_for(&self, host: &str, port: u16) -> Config {
+        let mut config = self.config.clone();
+        if let (None, Some(file)) = (config.get_password(), &self.passfile) {
+            let user = self.config.get_user().unwrap_or_default();
+            let name = if host == DEFAULT_SOCKET { "localhost" } else { host };
+            let wanted = [name, &port.to_string(), self.config.get_dbname().unwrap_or(user), user];
+            if let Some(password) = defaults::password(file, wanted) {
+                config.password(password);
+            }
+        }
+        config.host(host).port(port);
+        config
     }
 }
 
 /// The URL without its password and parameters, for messages.
 pub fn redact_url(url: &str) -> String {
-    Url::parse(url).map_or_else(|_| "(invalid database URL)".to_owned(), |url| url.redacted())
+    Url::parse(url, &process_env).map_or_else(|_| "(invalid database URL)".to_owned(), |url| url.redacted())
 }
 
 /// Checks a URL and the certificate files that it names, without connecting.
@@ -70,7 +93,7 @@ pub fn check_url(url: &str) -> Result<(), StoreError> {
 
 /// The first TCP host and port of a URL.
 pub fn database_address(url: &str) -> Option<(String, u16)> {
-    Url::parse(url).ok()?.hosts.into_iter().find(|(host, _)| !host.starts_with('/'))
+    Url::parse(url, &process_env).ok()?.hosts.into_iter().find(|(host, _)| !host.starts_with('/'))
 }
 
 struct Url {
@@ -81,25 +104,21 @@ struct Url {
 
 impl Url {
     /// Errors never quote the URL: a misplaced part of it can be the password.
-    fn parse(url: &str) -> Result<Self, String> {
-        let rest = url.strip_prefix("postgres://").or_else(|| url.strip_prefix("postgresql://"));
-        let rest = rest.ok_or("expected postgres://USER:PASSWORD@HOST:PORT/DATABASE")?;
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let (credentials, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-        if database.contains('@') {
-            return Err(ESCAPE_HINT.to_owned());
+    fn parse(url: &str, env: Env<'_>) -> Result<Self, String> {
+        let mut given = split(url)?;
+        let service = given.remove("service").as_deref().map(decode).transpose()?;
+        for (name, value) in defaults::parameters(service, env)? {
+            given.entry(name).or_insert_with(|| utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string());
         }
+        let password = given.remove("password");
         let (mut own, mut passed) = (BTreeMap::new(), String::new());
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-            match pair.split_once('=').filter(|(name, _)| is_name(name)) {
-                None => return Err(format!("invalid parameter; {ESCAPE_HINT}")),
-                Some(("hostaddr", _)) => return Err("hostaddr is not supported; use host".to_owned()),
-                Some((name, value)) if OWN_PARAMETERS.contains(&name) => {
-                    own.insert(name.to_owned(), decode(value)?);
-                }
-                Some(_) => passed.extend([&pair.replace('@', "%40"), "&"]),
+        for (name, value) in given {
+            if UNSUPPORTED.contains(&name.as_str()) {
+                return Err(format!("{} is not supported; remove it", defaults::label(&name)));
+            } else if OWN_PARAMETERS.contains(&name.as_str()) {
+                own.insert(name, decode(&value)?);
+            } else {
+                passed.extend([&name, "=", &value.replace('@', "%40"), "&"]);
             }
         }
         // With these defaults, a database host that vanishes is noticed within about five seconds.
@@ -110,17 +129,10 @@ impl Url {
         if config.get_tcp_user_timeout().is_none() {
             config.tcp_user_timeout(Duration::from_secs(6));
         }
-        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-        if !user.is_empty() && config.get_user().is_none() {
-            config.user(decode(user)?);
+        if let Some(password) = password {
+            config.password(percent_decode_str(&password).collect::<Vec<u8>>());
         }
-        if !password.is_empty() && config.get_password().is_none() {
-            config.password(percent_decode_str(password).collect::<Vec<u8>>());
-        }
-        if !database.is_empty() && config.get_dbname().is_none() {
-            config.dbname(decode(database)?);
-        }
-        Ok(Self { config, hosts: parse_hosts(hosts, &own)?, own })
+        Ok(Self { config, hosts: parse_hosts(&own)?, own })
     }
 
     fn redacted(&self) -> String {
@@ -134,20 +146,46 @@ impl Url {
     }
 }
 
-/// The `host` and `port` parameters take precedence over the authority. One port applies to all hosts.
-fn parse_hosts(authority: &str, own: &BTreeMap<String, String>) -> Result<Vec<(String, u16)>, String> {
-    let (mut hosts, mut ports) = (Vec::new(), Vec::new());
-    for entry in authority.split(',') {
-        let (host, port) = entry.rsplit_once(':').filter(|_| !entry.ends_with(']')).unwrap_or((entry, ""));
-        hosts.push(decode(host.trim_matches(['[', ']']))?);
-        ports.push(port);
+/// The parts of a URL as parameters, still percent-encoded. The query takes precedence over the other parts.
+fn split(url: &str) -> Result<BTreeMap<String, String>, String> {
+    let rest = url.strip_prefix("postgres://").or_else(|| url.strip_prefix("postgresql://"));
+    let rest = rest.ok_or("expected postgres://USER:PASSWORD@HOST:PORT/DATABASE")?;
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
+    let (credentials, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+    if database.contains('@') {
+        return Err(ESCAPE_HINT.to_owned());
     }
-    if let Some(list) = own.get("host") {
-        hosts = list.split(',').map(str::to_owned).collect();
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    let (hosts, ports): (Vec<_>, Vec<_>) = hosts
+        .split(',')
+        .map(|entry| entry.rsplit_once(':').filter(|_| !entry.ends_with(']')).unwrap_or((entry, "")))
+        .map(|(host, port)| (host.trim_matches(['[', ']']), port))
+        .unzip();
+    let (user, database) = (user.replace('&', "%26"), database.replace('&', "%26"));
+    let parts = [
+        ("user", user),
+        ("password", password.to_owned()),
+        ("host", hosts.join(",")),
+        ("port", ports.join(",")),
+        ("dbname", database),
+    ];
+    let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
+    let mut given: BTreeMap<_, _> = parts.map(|(name, value)| (name.to_owned(), value)).collect();
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+        let pair = pair.split_once('=').filter(|(name, _)| is_name(name));
+        let (name, value) = pair.ok_or_else(|| format!("invalid parameter; {ESCAPE_HINT}"))?;
+        given.insert(name.to_owned(), value.to_owned());
     }
-    if let Some(list) = own.get("port") {
-        ports = list.split(',').collect();
-    }
+    Ok(given)
+}
+
+/// One port applies to all hosts.
+fn parse_hosts(own: &BTreeMap<String, String>) -> Result<Vec<(String, u16)>, String> {
+    let list = |name: &str| own.get(name).map_or("", String::as_str).split(',');
+    let hosts: Vec<_> = list("host").map(str::to_owned).collect();
+    let ports: Vec<_> = list("port").collect();
     if ports.len() != 1 && ports.len() != hosts.len() {
         return Err("the numbers of hosts and ports differ".to_owned());
     }
@@ -184,7 +222,58 @@ mod tests {
         ] {
             assert_eq!(redact_url(url), shown);
         }
-        assert_eq!(Url::parse("postgres://u:a%2Fb@db").unwrap().config.get_password(), Some(&b"a/b"[..]));
+        assert_eq!(target("postgres://u:a%2Fb@db", &[]).unwrap().config.get_password(), Some(&b"a/b"[..]));
+    }
+
+    fn target(url: &str, variables: &[(&str, &str)]) -> Result<Target, String> {
+        let variables = [variables, &[("HOME", "/no/such/home")]].concat();
+        Target::with_env(url, &|name| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned()))
+    }
+
+    #[test]
+    fn the_url_comes_before_the_service_file_and_that_before_variables() {
+        let home = tempfile::tempdir().unwrap();
+        let services = "[other]\nport=1\n[main]\n# port=2\nport=3\nuser=listed\n[last]\nhost=wrong\n";
+        std::fs::write(home.path().join(".pg_service.conf"), services).unwrap();
+        let variables = [
+            ("HOME", home.path().to_str().unwrap()),
+            ("PGHOST", "a,b"),
+            ("PGPORT", "7"),
+            ("PGUSER", "env"),
+            ("PGDATABASE", "m&n"),
+            ("PGOPTIONS", "-c search_path=x"),
+        ];
+        for (url, location) in [
+            ("postgres://", "postgres://env@a:7,b:7/m&n"),
+            ("postgres://u@db/x", "postgres://u@db:7/x"),
+            ("postgres://u@?service=main", "postgres://u@a:3,b:3/m&n"),
+        ] {
+            let target = target(url, &variables).unwrap();
+            assert_eq!(target.location, location);
+            assert_eq!(target.config.get_options(), Some("-c search_path=x"));
+        }
+    }
+
+    #[test]
+    fn a_variable_that_cannot_be_honoured_is_refused_by_name() {
+        for variable in ["PGHOSTADDR", "PGSSLCRL", "PGREQUIREAUTH", "PGGSSENCMODE", "PGSSLMODE", "PGSERVICE"]
+        {
+            let error = target("postgres://u@db/m", &[(variable, "x")]).err().unwrap();
+            assert!(error.contains(variable), "{error}");
+        }
+        assert!(target("postgres://u@db/m?gssencmode=disable", &[("PGGSSENCMODE", "require")]).is_ok());
+    }
+
+    #[test]
+    fn the_password_file_has_a_password_for_each_host_unless_others_can_read_it() {
+        use std::os::unix::fs::PermissionsExt;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a:5432:other:u:wrong\na:*:m:u:o\\:ne\n*:*:*:u:two\n").unwrap();
+        let target = target("postgres://u@a,b/m", &[("PGPASSFILE", file.path().to_str().unwrap())]).unwrap();
+        assert_eq!(target.config_for("a", 5432).get_password(), Some(&b"o:ne"[..]));
+        assert_eq!(target.config_for("b", 5432).get_password(), Some(&b"two"[..]));
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
+        assert_eq!(target.config_for("a", 5432).get_password(), None);
     }
 
     #[test]

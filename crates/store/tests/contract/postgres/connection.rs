@@ -1,6 +1,9 @@
 //! Connecting and reconnecting: outages, several hosts, passwords and TLS.
 
+use std::process::Command;
+
 use store::{AuditQuery, StoreError};
+use testkit::postgres::psql;
 use testkit::{Authority, Postgres, soon};
 
 use super::{chain, try_open};
@@ -77,4 +80,80 @@ fn each_sslmode_checks_what_libpq_checks() {
     }
     postgres.enable_tls(&ca.issue_pem(&[postgres.host()]));
     assert_eq!(tls(&format!("sslmode=verify-full&{right}")), Ok(true));
+}
+
+#[test]
+fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
+    if let Ok(url) = std::env::var("INSPECT_URL") {
+        return assert!(store::inspect(&url).map_err(|error| chain(&error)).unwrap().tls);
+    }
+    let (postgres, ca) = (Postgres::start(), Authority::new("database"));
+    postgres.enable_tls(&ca.issue_pem(&[postgres.host()]));
+    let inspect = |root: &Authority| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, root.pem()).unwrap();
+        let output = Command::new(std::env::current_exe().unwrap())
+            .arg("pgsslmode_and_pgsslrootcert")
+            .envs([("INSPECT_URL", postgres.url().as_str()), ("PGSSLMODE", "verify-full")])
+            .env("PGSSLROOTCERT", file.path())
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    assert!(inspect(&ca).contains("1 passed"));
+    assert!(inspect(&Authority::new("other")).contains("invalid peer certificate"));
+}
+
+#[test]
+fn version_1_certificates_with_only_a_common_name_work_as_in_libpq() {
+    let (postgres, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
+    let script = r#"set -e
+        for ca in root other; do openssl req -x509 -newkey rsa:2048 -nodes -keyout $ca.key -out $ca.crt -subj /CN=root; done
+        openssl req -newkey rsa:2048 -nodes -keyout server.key -out server.csr -subj "/CN=$0"
+        openssl x509 -req -in server.csr -CA root.crt -CAkey root.key -set_serial 2 -out server.crt
+        openssl x509 -in server.crt -noout -text | grep 'Version: 1'"#;
+    let made = Command::new("sh").args(["-c", script, postgres.host()]).current_dir(&directory).output();
+    assert!(made.as_ref().unwrap().status.success(), "{made:?}");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let read = |name| std::fs::read_to_string(path(name)).unwrap();
+    let tls = |url: &str| store::inspect(url).map(|it| it.tls).map_err(|error| chain(&error));
+    let (url, root) = (postgres.url(), format!("sslrootcert={}", path("root.crt")));
+    let client = format!("sslcert={}&sslkey={}", path("server.crt"), path("server.key"));
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        postgres.psql(&format!("ALTER SYSTEM SET ssl_max_protocol_version = '{version}'"));
+        postgres.enable_tls(&(read("server.crt"), read("server.key")));
+        for mode in
+            ["prefer", "require", &format!("verify-ca&{root}"), &format!("verify-full&{root}&{client}")]
+        {
+            assert_eq!(tls(&format!("{url}?sslmode={mode}")), Ok(true), "{version} {mode}");
+        }
+        assert_eq!(tls(&format!("{url}?ssl_min_protocol_version=TLSv1.3")).is_ok(), version == "TLSv1.3");
+    }
+    let error = tls(&format!("{url}?sslmode=verify-ca&sslrootcert={}", path("other.crt"))).unwrap_err();
+    assert!(error.contains("is not in sslrootcert"), "{error}");
+
+    let elsewhere =
+        Command::new("sh").args(["-c", script, "another.example"]).current_dir(&directory).output();
+    assert!(elsewhere.unwrap().status.success());
+    postgres.enable_tls(&(read("server.crt"), read("server.key")));
+    assert!(tls(&format!("{url}?sslmode=verify-full&{root}")).unwrap_err().contains("NotValidForName"));
+}
+
+#[test]
+fn pgbouncer_works_in_session_mode_and_is_refused_unharmed_in_the_others() {
+    let mut postgres = Postgres::start();
+    let pooler = postgres.pgbouncer();
+    for mode in ["transaction", "statement"] {
+        let url = format!("{pooler}/{mode}");
+        let error = chain(&try_open(&url).unwrap_err());
+        assert!(error.contains("pool_mode = session"), "{error}");
+        assert_eq!(
+            psql(
+                &url,
+                "SELECT count(*) FROM pg_settings WHERE source = 'session' AND name !~ 'application|client_enc|Style|Zone'"
+            ),
+            "0"
+        );
+    }
+    assert_eq!(postgres.psql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"), "0");
+    assert!(try_open(&format!("{pooler}/session")).unwrap().is_shared());
 }
