@@ -10,6 +10,7 @@ import subprocess
 
 import debian_images
 import s3
+import wire
 from cluster import Cluster
 from plane import AGENT, join
 from world import ROOT, check, equal, full_only, wait_for
@@ -34,6 +35,20 @@ services:
 volumes: {data: {}}
 """
 SCRATCH = "app/files-1:/scratch"
+# nginx with its default limits. It slows responses down, so that a download can be interrupted.
+NGINX = """daemon off; master_process off; pid nginx.pid; events {}
+http {
+  log_format brief '$request_method $status $http_muster_offset';
+  access_log access.log brief;
+  client_body_temp_path body; proxy_temp_path proxy;
+  server {
+    listen ADDRESS:5443 ssl; ssl_certificate proxy.pem; ssl_certificate_key proxy.key;
+    location / {
+      proxy_pass https://ADDRESS:5050; proxy_http_version 1.1; limit_rate 3m;
+      proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
+    }
+  }
+}""".replace("ADDRESS", wire.CLIENT)
 FILL = "CREATE TABLE orders AS SELECT n, md5(n::text) AS body FROM generate_series(1, 20000) n"
 ROWS = ("psql", "-h", "/tmp", "-U", "postgres", "-Atc", "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders")
 
@@ -342,3 +357,35 @@ def test_a_container_that_is_stopped_for_a_backup_starts_again_when_the_server_o
         wait_for("the container", lambda: cluster.running("app", "files"), 120)
         recover()
         until("the backup", lambda backup=backup: plane.api("GET", f"/api/v1/backups/{backup['id']}")["state"], "failed")
+
+
+@full_only
+def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_resumes(world):
+    cluster = Cluster(world, hosts=1)
+    plane, host, folder = cluster.plane, cluster.hosts[0], world.folder
+    names = f"-subj /CN=proxy -addext subjectAltName=IP:{wire.CLIENT} -addext basicConstraints=CA:FALSE"
+    make = f"openssl req -x509 -newkey rsa:2048 -nodes -keyout proxy.key -out proxy.pem {names}"
+    subprocess.run(make.split(), cwd=folder, check=True, capture_output=True)
+    (folder / "nginx.conf").write_text(NGINX)
+    command = cluster.lab.client("nginx", "-p", folder, "-e", "stderr", "-c", folder / "nginx.conf")
+    nginx = world.start("nginx", command)
+    host.kill_unit(AGENT, stay=True)
+    file = host.path("/etc/5050/agent.json")
+    identity = json.loads(file.read_text())
+    identity["joined"]["connect_url"] = identity["joined"]["connect_url"].replace(":5050", ":5443")
+    identity["joined"]["trust_anchors"] = [{"kind": "ca", "pem": (folder / "proxy.pem").read_text()}]
+    file.write_text(json.dumps(identity))
+    host.start_unit(AGENT)
+    plane.until_host("h1", "online")
+    plane.deployed("app", FILES)
+    digest = cluster.inside("app", "files", "sh", "-c", "head -c 30000000 /dev/urandom >/data/noise; md5sum /data/noise")
+    back_up(plane, "app/data")
+    check("PATCH 413" in (folder / "access.log").read_text(), "nginx refused no part")
+
+    cluster.inside("app", "files", "rm", "/data/noise")
+    plane.must("volumes", "restore", "app/data", "--yes", "--no-wait")
+    wait_for("the download", lambda: host.run("sh", "-c", "ls /var/lib/docker/volumes/*/_data/noise", check=False)[0] == 0, 90)
+    nginx.kill()
+    world.start("nginx", command)
+    wait_for("the restored file", lambda: cluster.inside("app", "files", "md5sum", "/data/noise") == digest, 120, pause=0.5)
+    check(re.search("GET 200 [1-9]", (folder / "access.log").read_text()), "the download did not resume")

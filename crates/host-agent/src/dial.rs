@@ -113,6 +113,7 @@ where
         endpoint: &Endpoint,
         request: Request<B>,
     ) -> Result<Response<Incoming>, String> {
+        self.sender.ready().await.map_err(|error| http_words(endpoint, &error))?;
         self.sender.send_request(request).await.map_err(|error| http_words(endpoint, &error))
     }
 }

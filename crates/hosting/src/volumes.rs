@@ -1,13 +1,14 @@
 //! Volume backups and restores. A host streams a volume to the server, which encrypts it into a local file, uploads
 //! that to the target and reads it back. A restore fills new volumes and then switches services to them.
 //!
-//! Reading order: [`records`], [`backup`], [`transfer`], [`target`], [`restore`], [`schedule`], [`retention`],
+//! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
 //! [`manifest`], [`scan`].
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
 mod backup;
 mod manifest;
+mod parts;
 mod records;
 mod restore;
 mod retention;
@@ -59,6 +60,7 @@ pub(crate) struct Backups {
     changes: Mutex<()>,
     creating_key: Mutex<()>,
     wake: Notify,
+    uploads: parts::Uploads,
 }
 
 impl Backups {
@@ -66,7 +68,8 @@ impl Backups {
     pub(crate) fn open(blobs: &FileBlobs) -> Self {
         let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
-        Self { directory, changes: Mutex::default(), creating_key: Mutex::default(), wake: Notify::new() }
+        let (changes, creating_key, wake, uploads) = Default::default();
+        Self { directory, changes, creating_key, wake, uploads }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use host_proto::join::{CONNECT_PATH, HOST_ID_HEADER};
 use host_proto::message::Facts;
-use host_proto::task::backup::{BACKUPS_PATH, XATTRS};
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, OFFSET_HEADER, XATTRS};
 use host_proto::task::{JOBS, Outcome, TaskResult};
 use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
@@ -41,7 +41,7 @@ async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
     found(state, async || backup().await.filter(|it| it["state"] == state)).await
 }
 
-/// Deploys a volume on h1, backs it up on the server and returns the backup's ID.
+/// Deploys a volume on h1, backs it up on the server and returns the backup's ID. An outdated agent sends one request.
 async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
@@ -67,8 +67,26 @@ async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
     let (_, backup) =
         api.call("POST", "/backups", Some(json!({ "project": "shop", "volume": "db.data" }))).await;
     let id = backup["id"].as_str().unwrap();
-    let upload = reqwest::Client::new().put(format!("{}{BACKUPS_PATH}/{id}", world.url()));
-    upload.bearer_auth(token).body("archive").send().await.unwrap().error_for_status().unwrap();
+    let (client, url) = (reqwest::Client::new(), format!("{}{BACKUPS_PATH}/{id}", world.url()));
+    let part =
+        |offset: u64, bytes: &'static str| client.patch(&url).header(OFFSET_HEADER, offset).body(bytes);
+    let last = || part(5, "ve").header(LAST_HEADER, "true");
+    let requests = match xattrs {
+        // A part that is repeated or overlaps counts once, and one after a gap is refused.
+        true => vec![
+            (part(0, ""), 204),
+            (part(0, "arc"), 204),
+            (part(0, "ar"), 204),
+            (part(4, "i"), 409),
+            (part(2, "chi"), 204),
+            (last(), 204),
+            (last(), 204),
+        ],
+        false => vec![(client.put(&url).body("archive"), 204)],
+    };
+    for (request, status) in requests {
+        assert_eq!(request.bearer_auth(token).send().await.unwrap().status(), status);
+    }
     uploaded.send(()).unwrap();
     until_backup(api, id, "succeeded").await;
     id.to_owned()
@@ -135,5 +153,47 @@ async fn an_invalid_token_is_called_a_duplicate_only_while_its_host_is_connected
     assert!(mesh["hosts"][0]["problems"].to_string().contains("a clone at 127.0.0.1"), "{mesh}");
     api.gone("h1", host).await;
     assert!(!is_duplicate().await);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_came_in_parts_is_downloaded_from_any_offset() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let (id, machine) = (back_up(&world, &api, true).await, Machine::named("h2"));
+    let joined = api.join(&machine).await;
+    let _host = opened(&world, &joined, &machine, opening(&[JOBS, XATTRS])).await;
+    let (status, answer) =
+        api.call("POST", "/restores", Some(json!({ "backups": [id], "host": "h2" }))).await;
+    assert!(status.is_success(), "{answer}");
+    for (offset, rest) in [("0", "archive"), ("4", "ive"), ("7", "")] {
+        let request = reqwest::Client::new().get(format!("{}{BACKUPS_PATH}/{id}", world.url()));
+        let request = request.header(OFFSET_HEADER, offset).bearer_auth(joined.host_token.expose());
+        let response = request.send().await.unwrap().error_for_status().unwrap();
+        assert_eq!(response.headers()[OFFSET_HEADER], offset);
+        assert_eq!(response.text().await.unwrap(), rest);
+    }
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_endpoint_with_a_bucket_placeholder_is_addressed_by_host_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{{bucket}}.0.0.1:{}", listener.local_addr().unwrap().port());
+    let target = json!({ "location": "s3://127/prefix", "endpoint": endpoint, "access_key_id": "a", "secret_access_key": "b" });
+    let first_line = async {
+        let mut line = String::new();
+        let mut stream = tokio::io::BufReader::new(listener.accept().await.unwrap().0);
+        tokio::io::AsyncBufReadExt::read_line(&mut stream, &mut line).await.unwrap();
+        line
+    };
+    tokio::select! {
+        line = first_line => assert!(line.starts_with("PUT /prefix/muster-test-"), "{line}"),
+        answer = api.call("PUT", "/backup-targets/offsite", Some(target)) => panic!("{answer:?}"),
+    }
     world.stop().await;
 }

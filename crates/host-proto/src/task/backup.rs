@@ -6,8 +6,14 @@ use serde::{Deserialize, Serialize};
 use crate::id::ReplicaId;
 use crate::secret::Secret;
 
-/// A host sends a backup with PUT, and fetches one with GET, at this path followed by the backup's ID.
+/// A host sends a backup with one PUT or in parts with PATCH, and fetches one with GET, at this path followed by its ID.
 pub const BACKUPS_PATH: &str = "/api/agent/v1/backups";
+/// The header with the position in the stream at which a part or a resumed download starts.
+pub const OFFSET_HEADER: &str = "muster-offset";
+/// The header that marks the last part. Its response comes when the backup is on the server's disk.
+pub const LAST_HEADER: &str = "muster-last";
+/// The largest part, in bytes.
+pub const MAX_PART: usize = 8 << 20;
 /// The feature of an agent that archives and restores extended attributes.
 pub const XATTRS: &str = "xattrs";
 

@@ -16,6 +16,8 @@ use store::hosting::backups::{Record, Table};
 use super::invalid;
 use crate::Context;
 
+/// Marks an endpoint that takes the bucket in its host name.
+const VIRTUAL_HOST: &str = "://{bucket}.";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stored target.
@@ -58,9 +60,11 @@ impl TargetRecord {
                 "invalid location; use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, - _ and .";
             return Err(invalid("location", detail));
         }
+        let bucket = location.split('/').nth(2).unwrap_or_default();
         let is_endpoint = |text: &String| {
+            let text = text.replacen(VIRTUAL_HOST, &format!("://{bucket}."), 1);
             let uri = text.parse::<Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
-            uri.is_some() && !text.contains(['@', '?', '#']) && url::Url::parse(text).is_ok()
+            uri.is_some() && !text.contains(['@', '?', '#', '{']) && url::Url::parse(&text).is_ok()
         };
         if !set.endpoint.iter().all(is_endpoint) {
             return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
@@ -125,9 +129,11 @@ impl TargetRecord {
             .with_access_key_id(&self.access_key_id)
             .with_secret_access_key(String::from_utf8_lossy(&secret));
         if let Some(endpoint) = &self.endpoint {
-            builder = builder.with_endpoint(endpoint.trim_end_matches('/'));
+            let url = endpoint.trim_end_matches('/').replacen(VIRTUAL_HOST, &format!("://{bucket}."), 1);
+            builder =
+                builder.with_endpoint(url).with_virtual_hosted_style_request(endpoint.contains(VIRTUAL_HOST));
         }
-        Ok(Object::new(builder.build().map_err(describe)?, path))
+        Object::new(builder, path).map_err(describe)
     }
 
     /// Writes, reads and deletes a test object.

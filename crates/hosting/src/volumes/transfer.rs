@@ -16,7 +16,7 @@ use axum::routing::put;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use host_proto::id::HostId;
-use host_proto::task::backup::BACKUPS_PATH;
+use host_proto::task::backup::{BACKUPS_PATH, OFFSET_HEADER};
 use model::TokenHash;
 use server_base::blobs::files::disk_error;
 use server_base::blobs::s3::{Chunks, describe};
@@ -41,16 +41,32 @@ const STALL: Duration = Duration::from_secs(100);
 
 /// The routes that host agents call for backup data.
 pub fn backup_endpoint() -> Router<Context> {
-    Router::new().route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).get(send))
+    Router::new()
+        .route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).patch(super::parts::receive).get(send))
 }
 
-async fn host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+pub(super) async fn host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
     let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
     let hash = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
     Ok(context.store.host_of_token(hash, clock::now()).await?.ok_or_else(ApiError::not_a_host)?.host.id)
 }
 
-/// Takes a backup from the host that it is running on.
+/// The position that a request names; 0 if it names none.
+pub(super) fn offset(headers: &HeaderMap) -> Result<u64, ApiError> {
+    let offset = headers.get(OFFSET_HEADER).map_or(Some(0), |it| it.to_str().ok()?.parse().ok());
+    offset.ok_or_else(|| ApiError::malformed(format!("{OFFSET_HEADER} must be a number of bytes")))
+}
+
+/// The backup with this ID, while it runs on this host.
+pub(super) async fn running(context: &Context, id: &str, host: &HostId) -> Result<BackupRecord, ApiError> {
+    let awaits = |it: &BackupRecord| {
+        it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == *host)
+    };
+    let backup = context.store.record(id).await?.filter(awaits);
+    backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
+}
+
+/// Takes a whole backup in one request.
 async fn receive(
     State(context): State<Context>,
     PathPart(id): PathPart,
@@ -58,20 +74,25 @@ async fn receive(
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let host = host(&context, &headers).await?;
-    let awaits = move |it: &BackupRecord| {
-        it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == host)
-    };
-    let unknown = || ApiError::not_found("no such backup is running on this host");
-    let backup = context.store.record(&id).await?.filter(&awaits).ok_or_else(unknown)?;
-    let recipient = super::identity(&context).await?.to_public();
     let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
         let chunk = tokio::time::timeout(STALL, body.next()).await.ok().and_then(|it| it.transpose().ok());
         io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
     });
+    store(&context, &id, &host, chunks.boxed()).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Encrypts a backup into its file, and records that.
+pub(super) async fn store(
+    context: &Context,
+    id: &str,
+    host: &HostId,
+    chunks: Chunks,
+) -> Result<(), ApiError> {
+    let backup = running(context, id, host).await?;
+    let recipient = super::identity(context).await?.to_public();
     let incoming = context.backups.directory.join(INCOMING);
     let manifest = manifest::frame(&backup).map_err(|error| ApiError::internal(&error))?;
-    let encrypted =
-        tokio::task::spawn_blocking(move || encrypt(&manifest, chunks.boxed(), &recipient, &incoming));
+    let encrypted = tokio::task::spawn_blocking(move || encrypt(&manifest, chunks, &recipient, &incoming));
     let (temporary, file) =
         encrypted.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
@@ -79,7 +100,7 @@ async fn receive(
         })?;
     // A backup that has ended meanwhile must not get a file, which nothing would delete.
     let _changes = context.backups.changes.lock().await;
-    context.store.record(&id).await?.filter(&awaits).ok_or_else(unknown)?;
+    running(context, id, host).await?;
     let path = context.backups.directory.join(&backup.key);
     let moved = tokio::task::spawn_blocking(move || {
         DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
@@ -91,8 +112,8 @@ async fn receive(
         it.file = Some(file.clone());
         true
     };
-    context.store.change_record(&id, None, note).await?;
-    Ok(StatusCode::NO_CONTENT)
+    context.store.change_record(id, None, note).await?;
+    Ok(())
 }
 
 /// Hashes what is written through it.
@@ -185,7 +206,7 @@ async fn send(
     PathPart(id): PathPart,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let host = host(&context, &headers).await?;
+    let (host, offset) = (host(&context, &headers).await?, offset(&headers)?);
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     let backup = context.store.record::<BackupRecord>(&id).await?;
     let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
@@ -205,6 +226,7 @@ async fn send(
     tokio::task::spawn_blocking(move || {
         let forward = || {
             let (_, mut reader) = decrypt(SyncIoBridge::new(input), &identity)?;
+            io::copy(&mut (&mut reader).take(offset), &mut io::sink())?;
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK);
                 (&mut reader).take(CHUNK as u64).read_to_end(&mut chunk)?;
@@ -225,5 +247,6 @@ async fn send(
         .transpose()
         .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
     let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plain.poll_recv(cx)));
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(body)).into_response())
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
 }

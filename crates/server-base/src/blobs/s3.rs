@@ -3,20 +3,32 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use backoff::Exponential;
 use bytes::Bytes;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::{DnsFuture, DnsResolver};
+use object_store::multipart::MultipartStore;
 use object_store::path::Path as ObjectPath;
-use object_store::{ClientConfigKey, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{
+    ClientConfigKey, ClientOptions, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutPayload,
+    RetryConfig,
+};
 use tokio::io::AsyncReadExt;
 
 const PART: u64 = 8 << 20;
-const MAX_PARTS: u64 = 10_000;
+/// AWS allows 10,000, and Scaleway only this many.
+const MAX_PARTS: u64 = 1_000;
+/// The client's own retries cover less than a second. Ours follow them.
+const BACKOFF: Exponential = Exponential::seconds(1, 30);
+/// Retries of a transfer's first request. Few, so that an outage is reported soon.
+const FIRST_RETRIES: u32 = 2;
+/// Retries of each later request, which last about a minute.
+const LATER_RETRIES: u32 = 6;
 
 /// A stream of a file's bytes.
 pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
@@ -36,10 +48,70 @@ impl DnsResolver for Resolver {
     }
 }
 
+struct Client {
+    s3: AmazonS3,
+    builder: AmazonS3Builder,
+    /// Writes once the bucket has asked for checksums, as one with Object Lock does. Some stores reject them.
+    with_checksums: OnceLock<AmazonS3>,
+}
+
+impl Client {
+    fn new(builder: AmazonS3Builder) -> io::Result<Arc<Self>> {
+        let s3 = builder.clone().build().map_err(io_error)?;
+        Ok(Arc::new(Self { s3, builder, with_checksums: OnceLock::new() }))
+    }
+
+    async fn writing<F>(&self, write: impl Fn(AmazonS3) -> F) -> io::Result<()>
+    where
+        F: Future<Output = io::Result<()>>,
+    {
+        if let Some(s3) = self.with_checksums.get() {
+            return write(s3.clone()).await;
+        }
+        match write(self.s3.clone()).await {
+            Err(error) if wants_checksum(&error.to_string()) => {
+                let s3 = self
+                    .builder
+                    .clone()
+                    .with_checksum_algorithm(Checksum::SHA256)
+                    .build()
+                    .map_err(io_error)?;
+                write(self.with_checksums.get_or_init(|| s3).clone()).await
+            }
+            written => written,
+        }
+    }
+}
+
+fn wants_checksum(error: &str) -> bool {
+    let error = error.to_ascii_lowercase();
+    error.contains("content-md5") || error.contains("x-amz-checksum")
+}
+
+/// Repeats a request while it fails for a reason that can pass.
+async fn retry<T, F>(retries: u32, request: impl Fn() -> F) -> io::Result<T>
+where
+    F: Future<Output = object_store::Result<T>>,
+{
+    let mut delays = BACKOFF.delays(retries);
+    loop {
+        let error = match request().await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let can_pass =
+            matches!(error, object_store::Error::Generic { .. }) && !wants_checksum(&error.to_string());
+        match delays.next().filter(|_| can_pass) {
+            Some(delay) => tokio::time::sleep(delay).await,
+            None => return Err(io_error(error)),
+        }
+    }
+}
+
 /// A key prefix in a bucket.
 #[derive(Clone)]
 pub(super) struct Bucket {
-    s3: AmazonS3,
+    client: Arc<Client>,
     prefix: String,
 }
 
@@ -63,7 +135,7 @@ impl Bucket {
             }
         }
         check_settings(&builder).map_err(io::Error::other)?;
-        let s3 = builder
+        let builder = builder
             .with_bucket_name(bucket)
             .with_allow_http(true)
             // The default limits a whole download to 30 s.
@@ -74,19 +146,18 @@ impl Bucket {
                 retry_timeout: Duration::from_secs(30),
                 ..RetryConfig::default()
             })
-            .with_disable_bulk_delete(true)
-            .build();
-        Ok(Self { s3: s3.map_err(io_error)?, prefix: prefix.to_owned() })
+            .with_disable_bulk_delete(true);
+        Ok(Self { client: Client::new(builder)?, prefix: prefix.to_owned() })
     }
 
     pub(super) fn object(&self, key: &str) -> Object {
-        Object::new(self.s3.clone(), &format!("{}/{key}", self.prefix))
+        Object { client: self.client.clone(), path: format!("{}/{key}", self.prefix).into() }
     }
 
     /// The names of the objects directly under a key.
     pub(super) async fn list(&self, directory: &str) -> io::Result<Vec<String>> {
         let listed =
-            self.s3.list_with_delimiter(Some(&self.object(directory).path)).await.map_err(io_error)?;
+            self.client.s3.list_with_delimiter(Some(&self.object(directory).path)).await.map_err(io_error)?;
         Ok(listed.objects.iter().filter_map(|it| it.location.filename().map(str::to_owned)).collect())
     }
 }
@@ -120,51 +191,61 @@ fn check_settings(builder: &AmazonS3Builder) -> Result<(), String> {
 }
 
 /// An object in a bucket. Errors are one bounded line, of kind `NotFound` if the object does not exist.
+#[derive(Clone)]
 pub struct Object {
-    s3: AmazonS3,
+    client: Arc<Client>,
     path: ObjectPath,
 }
 
 impl Object {
     /// The object with a key.
-    pub fn new(s3: AmazonS3, key: &str) -> Self {
-        Self { s3, path: key.into() }
+    pub fn new(builder: AmazonS3Builder, key: &str) -> io::Result<Self> {
+        Ok(Self { client: Client::new(builder)?, path: key.into() })
     }
 
     /// Uploads bytes in one request.
     pub async fn put(&self, content: Vec<u8>) -> io::Result<()> {
-        self.s3.put(&self.path, content.into()).await.map(drop).map_err(io_error)
+        let content = &PutPayload::from(content);
+        let put = |s3: AmazonS3| async move {
+            retry(FIRST_RETRIES, || s3.put(&self.path, content.clone())).await.map(drop)
+        };
+        self.client.writing(put).await
     }
 
-    /// Uploads a file, one part at a time.
+    /// Uploads a file. One part at a time is in memory, and a part that fails is sent again.
     pub async fn write(&self, file: &Path) -> io::Result<()> {
-        let mut file = tokio::fs::File::open(file).await?;
-        let size = file.metadata().await?.len();
-        let part_size = PART.max(size.div_ceil(MAX_PARTS));
-        let mut next_part = async || {
-            let mut part = Vec::with_capacity(usize::try_from(part_size.min(size)).unwrap_or(0));
-            (&mut file).take(part_size).read_to_end(&mut part).await.map(|_| part)
-        };
-        if size <= part_size {
-            return self.put(next_part().await?).await;
+        let size = tokio::fs::metadata(file).await?.len();
+        if size <= PART {
+            return self.put(tokio::fs::read(file).await?).await;
         }
-        let mut upload = self.s3.put_multipart(&self.path).await.map_err(io_error)?;
-        let parts = async {
+        self.client.writing(|s3| self.write_parts(s3, file, size)).await
+    }
+
+    async fn write_parts(&self, s3: AmazonS3, file: &Path, size: u64) -> io::Result<()> {
+        let (mut file, part_size) = (tokio::fs::File::open(file).await?, part_size(size));
+        let upload = retry(FIRST_RETRIES, || s3.create_multipart(&self.path)).await?;
+        let send = async {
+            let mut parts = Vec::new();
             for _ in 0..size.div_ceil(part_size) {
-                upload.put_part(next_part().await?.into()).await.map_err(io_error)?;
+                let mut part = Vec::with_capacity(usize::try_from(part_size).unwrap_or(0));
+                (&mut file).take(part_size).read_to_end(&mut part).await?;
+                let (part, index) = (PutPayload::from(part), parts.len());
+                parts.push(
+                    retry(LATER_RETRIES, || s3.put_part(&self.path, &upload, index, part.clone())).await?,
+                );
             }
-            upload.complete().await.map(drop).map_err(io_error)
+            retry(LATER_RETRIES, || s3.complete_multipart(&self.path, &upload, parts.clone())).await.map(drop)
         };
-        let result = parts.await;
+        let result = send.await;
         if result.is_err() {
-            let _ = upload.abort().await;
+            let _ = s3.abort_multipart(&self.path, &upload).await;
         }
         result
     }
 
     /// Its size in bytes.
     pub async fn size(&self) -> io::Result<u64> {
-        Ok(self.s3.head(&self.path).await.map_err(io_error)?.size)
+        Ok(self.client.s3.head(&self.path).await.map_err(io_error)?.size)
     }
 
     /// The objects that have it as their prefix: the rest of each key, and the size.
@@ -173,21 +254,61 @@ impl Object {
             let key = ObjectPath::from_iter(it.location.prefix_match(&self.path)?);
             Some((key.to_string(), it.size))
         };
-        let listed = self.s3.list(Some(&self.path)).map_err(io_error);
+        let listed = self.client.s3.list(Some(&self.path)).map_err(io_error);
         listed.try_filter_map(|it| std::future::ready(Ok(relative(it)))).try_collect().await
     }
 
-    /// Downloads all of it, or a range that is not empty.
+    /// Downloads all of it, or a range that is not empty. A download that breaks continues where it was.
     pub async fn read(&self, range: Option<Range<u64>>) -> io::Result<Chunks> {
-        let response = self.s3.get_opts(&self.path, GetOptions::new().with_range(range)).await;
-        Ok(response.map_err(io_error)?.into_stream().map_err(io_error).boxed())
+        let response = self.get(FIRST_RETRIES, GetOptions::new().with_range(range)).await?;
+        let (rest, version) = (response.range.clone(), response.meta.e_tag.clone());
+        let download = Download { object: self.clone(), rest, version, body: response.into_stream() };
+        Ok(stream::try_unfold(download, Download::next).boxed())
+    }
+
+    async fn get(&self, retries: u32, options: GetOptions) -> io::Result<GetResult> {
+        retry(retries, || self.client.s3.get_opts(&self.path, options.clone())).await
     }
 
     /// Deletes it, if it exists.
     pub async fn delete(&self) -> io::Result<()> {
-        match self.s3.delete(&self.path).await {
+        match self.client.s3.delete(&self.path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(io_error(error)),
+        }
+    }
+}
+
+fn part_size(size: u64) -> u64 {
+    PART.max(size.div_ceil(MAX_PARTS))
+}
+
+struct Download {
+    object: Object,
+    rest: Range<u64>,
+    version: Option<String>,
+    body: BoxStream<'static, object_store::Result<Bytes>>,
+}
+
+impl Download {
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        let mut delays = BACKOFF.delays(LATER_RETRIES);
+        loop {
+            let error = match self.body.try_next().await {
+                Ok(Some(chunk)) => {
+                    self.rest.start += chunk.len() as u64;
+                    return Ok(Some((chunk, self)));
+                }
+                Err(error) if !self.rest.is_empty() => io_error(error),
+                _ => return Ok(None),
+            };
+            tokio::time::sleep(delays.next().ok_or(error)?).await;
+            let rest = GetOptions::new().with_range(Some(self.rest.clone()));
+            let response = self.object.get(LATER_RETRIES, rest).await?;
+            if response.meta.e_tag != self.version {
+                return Err(io::Error::other("the object changed during its download"));
+            }
+            self.body = response.into_stream();
         }
     }
 }
@@ -212,3 +333,6 @@ pub fn describe(error: impl std::error::Error) -> String {
     let text = text.split_once("error sending request: ").map_or(text.as_str(), |(_, cause)| cause);
     text.chars().map(|it| if it.is_control() { ' ' } else { it }).take(600).collect()
 }
+
+#[cfg(test)]
+mod tests;

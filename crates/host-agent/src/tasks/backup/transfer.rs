@@ -1,18 +1,21 @@
-//! Moves the zstd stream of a backup over HTTPS, with bounded memory.
+//! Moves the zstd stream of a backup over HTTPS, with bounded memory. Both directions resume after a failure.
 
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use backoff::Exponential;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use host_proto::task::backup::{BACKUPS_PATH, RestoreItem};
-use http::{Method, Request, header};
-use http_body_util::{BodyExt as _, Empty, Limited, StreamBody};
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, MAX_PART, OFFSET_HEADER, RestoreItem};
+use http::request::Builder;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, DuplexStream};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::io::{InspectReader, StreamReader, SyncIoBridge};
 
 use crate::dial::{Connection, Endpoint};
@@ -25,37 +28,146 @@ const KEEPALIVE: Duration = Duration::from_secs(20);
 /// How long a transfer may make no progress.
 const STALL: Duration = Duration::from_secs(600);
 const STALLED: &str = "the transfer stalled for 10 minutes";
+/// The size of parts after one has failed. It fits nginx's default limit.
+const SMALL_PART: usize = 1_000_000;
+const PART_TIMEOUT: Duration = Duration::from_secs(90);
+const BACKOFF: Exponential = Exponential::seconds(1, 8);
+/// Few, because a volume's containers may be stopped meanwhile.
+const RETRIES: u32 = 5;
 
-async fn request<B>(
-    identity: &Path,
-    method: Method,
-    id: &str,
-    body: B,
-) -> Result<(Connection<B>, Incoming), String>
-where
-    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
-{
-    let (_, joined) = Identity::read_joined(identity).map_err(|it| it.to_string())?;
-    let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{BACKUPS_PATH}/{id}"));
-    let tls = crate::trust::client_config(&joined.trust_anchors).map_err(|it| it.to_string())?;
-    let request = Request::builder()
-        .method(method)
-        .uri(endpoint.target())
-        .header(header::HOST, endpoint.authority())
-        .header(header::USER_AGENT, crate::user_agent())
-        .header(header::AUTHORIZATION, format!("Bearer {}", joined.host_token.expose()))
-        .body(body)
-        .map_err(|it| it.to_string())?;
-    let mut connection = Connection::open(&endpoint, &tls).await?;
-    let (response, body) = connection.send(&endpoint, request).await?.into_parts();
-    if response.status.is_success() {
-        return Ok((connection, body));
+/// A failed request, with the status of its response if there was one.
+#[derive(Debug)]
+struct Failure(Option<StatusCode>, String);
+
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self(None, text)
     }
-    let body = Limited::new(body, 64 << 10).collect().await.map(|it| it.to_bytes()).unwrap_or_default();
-    let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-    Err(problem["detail"]
-        .as_str()
-        .map_or_else(|| format!("{endpoint} returned {}", response.status), str::to_owned))
+}
+
+impl Failure {
+    fn can_pass(&self) -> bool {
+        self.0.is_none_or(|status| matches!(status.as_u16(), 408 | 413 | 429 | 499 | 500..=504 | 520..))
+    }
+}
+
+/// One backup's URL at the server.
+struct Remote {
+    identity: PathBuf,
+    id: String,
+}
+
+impl Remote {
+    /// Opens `connection` if it is `None`.
+    async fn request<B>(
+        &self,
+        connection: &mut Option<Connection<B>>,
+        request: Builder,
+        body: B,
+    ) -> Result<Response<Incoming>, Failure>
+    where
+        B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
+    {
+        let (_, joined) = Identity::read_joined(&self.identity).map_err(|it| it.to_string())?;
+        let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{BACKUPS_PATH}/{}", self.id));
+        let request = request
+            .uri(endpoint.target())
+            .header(header::HOST, endpoint.authority())
+            .header(header::USER_AGENT, crate::user_agent())
+            .header(header::AUTHORIZATION, format!("Bearer {}", joined.host_token.expose()))
+            .body(body)
+            .map_err(|it| it.to_string())?;
+        let mut open = if let Some(open) = connection.take() {
+            open
+        } else {
+            let tls = crate::trust::client_config(&joined.trust_anchors).map_err(|it| it.to_string())?;
+            Connection::open(&endpoint, &tls).await?
+        };
+        let response = open.send(&endpoint, request).await?;
+        let status = response.status();
+        if status.is_success() {
+            *connection = Some(open);
+            return Ok(response);
+        }
+        let body = Limited::new(response.into_body(), 64 << 10).collect().await;
+        let body = body.map(|it| it.to_bytes()).unwrap_or_default();
+        let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let detail = problem["detail"].as_str();
+        Err(Failure(
+            Some(status),
+            detail.map_or_else(|| format!("{endpoint} returned {status}"), str::to_owned),
+        ))
+    }
+}
+
+/// Where the parts of an upload go.
+trait PartSink {
+    fn put(
+        &mut self,
+        offset: u64,
+        part: Bytes,
+        last: bool,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
+}
+
+impl PartSink for (&Remote, Option<Connection>) {
+    async fn put(&mut self, offset: u64, part: Bytes, last: bool) -> Result<(), Failure> {
+        let mut request = Request::builder().method(Method::PATCH).header(OFFSET_HEADER, offset);
+        request = request.header(header::CONTENT_LENGTH, part.len());
+        if last {
+            request = request.header(LAST_HEADER, "true");
+        }
+        let sent = timeout(PART_TIMEOUT, self.0.request(&mut self.1, request, Full::new(part))).await;
+        sent.map_err(|_| "the server did not answer in time".to_owned())?.map(drop)
+    }
+}
+
+struct Parts<S> {
+    sink: S,
+    offset: u64,
+    limit: usize,
+}
+
+impl<S: PartSink> Parts<S> {
+    /// Sends at least one part. A proxy may refuse a large one by closing the connection, so any failure lowers the limit.
+    async fn send(&mut self, mut bytes: Bytes, last: bool) -> Result<(), Failure> {
+        let mut delays = BACKOFF.delays(RETRIES);
+        loop {
+            let length = bytes.len().min(self.limit);
+            match self.sink.put(self.offset, bytes.slice(..length), last).await {
+                Ok(()) => {
+                    (self.offset, delays) = (self.offset + length as u64, BACKOFF.delays(RETRIES));
+                    bytes = bytes.slice(length..);
+                    if bytes.is_empty() {
+                        return Ok(());
+                    }
+                }
+                Err(failure) => {
+                    let delay = delays.next().filter(|_| failure.can_pass());
+                    self.limit = SMALL_PART;
+                    sleep(delay.ok_or(failure)?).await;
+                }
+            }
+        }
+    }
+}
+
+/// Sends frames in parts, or in one request to a server that refuses an empty first part's method.
+async fn send(remote: Remote, mut frames: mpsc::Receiver<Bytes>) -> Result<(), Failure> {
+    let mut parts = Parts { sink: (&remote, None), offset: 0, limit: MAX_PART };
+    match parts.send(Bytes::new(), false).await {
+        Err(Failure(Some(StatusCode::METHOD_NOT_ALLOWED), _)) => {
+            let body =
+                stream::poll_fn(move |cx| frames.poll_recv(cx)).map(|it| io::Result::Ok(Frame::data(it)));
+            let request = Request::builder().method(Method::PUT);
+            return remote.request(&mut None, request, StreamBody::new(body)).await.map(drop);
+        }
+        opened => opened?,
+    }
+    while let Some(frame) = frames.recv().await {
+        parts.send(frame, false).await?;
+    }
+    parts.send(Bytes::new(), true).await
 }
 
 /// Compresses and sends `input`. Returns the digest of what was sent, and the size of the input.
@@ -64,9 +176,9 @@ pub(super) async fn upload(
     id: &str,
     mut input: DuplexStream,
 ) -> Result<(String, u64), String> {
-    let (frames, mut queue) = tokio::sync::mpsc::channel(1);
-    let body = stream::poll_fn(move |cx| queue.poll_recv(cx)).map(|it| io::Result::Ok(Frame::data(it)));
-    let send = request(identity, Method::PUT, id, StreamBody::new(body));
+    let (frames, queue) = mpsc::channel(1);
+    let remote = Remote { identity: identity.to_owned(), id: id.to_owned() };
+    let send = async { send(remote, queue).await.map_err(|failure| failure.1) };
     let compress = async move {
         let (mut digest, mut size, mut ended) = (Sha256::new(), 0, false);
         while !ended {
@@ -87,7 +199,51 @@ pub(super) async fn upload(
         io::Result::Ok((format!("sha256:{}", hex::encode(digest.finalize())), size))
     };
     let sent = tokio::try_join!(send, async { compress.await.map_err(|it| it.to_string()) });
-    sent.map(|(_, summary)| summary).map_err(|error| format!("cannot send the backup to the server: {error}"))
+    sent.map(|((), summary)| summary)
+        .map_err(|error| format!("cannot send the backup to the server: {error}"))
+}
+
+struct Download {
+    remote: Remote,
+    connection: Option<Connection>,
+    body: Option<Incoming>,
+    received: u64,
+}
+
+impl Download {
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        let mut delays = BACKOFF.delays(RETRIES);
+        loop {
+            let failure = match timeout(STALL, self.read()).await.map_err(|_| io::Error::other(STALLED))? {
+                Ok(chunk) => return Ok(chunk.map(|chunk| (chunk, self))),
+                Err(failure) => failure,
+            };
+            self.connection = None;
+            let delay = delays.next().filter(|_| failure.can_pass());
+            sleep(delay.ok_or_else(|| io::Error::other(failure.1))?).await;
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>, Failure> {
+        let broken =
+            || "the download broke off, or the stored file is corrupt; see the server log".to_owned();
+        let mut body = if let Some(body) = self.body.take() {
+            body
+        } else {
+            let request = Request::builder().header(OFFSET_HEADER, self.received);
+            let response = self.remote.request(&mut self.connection, request, Full::default()).await?;
+            // An older server starts from the beginning.
+            if self.received > 0 && !response.headers().contains_key(OFFSET_HEADER) {
+                return Err(Failure(Some(response.status()), broken()));
+            }
+            response.into_body()
+        };
+        let frame = body.frame().await.transpose().map_err(|_| broken())?;
+        let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
+        self.received += chunk.as_ref().map_or(0, Bytes::len) as u64;
+        self.body = Some(body);
+        Ok(chunk)
+    }
 }
 
 /// Passes a backup's decompressed content to `consume` on a blocking thread, and then verifies its digest.
@@ -97,13 +253,9 @@ pub(super) async fn download(
     consume: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
 ) -> Result<(), String> {
     let id = &item.backup_id;
-    let (_connection, body) = request(identity, Method::GET, id, Empty::<Bytes>::new()).await?;
-    let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
-        let chunk = timeout(STALL, body.next()).await.map_err(|_| io::Error::other(STALLED))?.transpose();
-        let broken =
-            |_| io::Error::other("the download broke off, or the stored file is corrupt; see the server log");
-        io::Result::Ok(chunk.map_err(broken)?.map(|chunk| (chunk, body)))
-    });
+    let remote = Remote { identity: identity.to_owned(), id: id.clone() };
+    let download = Download { remote, connection: None, body: None, received: 0 };
+    let chunks = stream::try_unfold(download, Download::next);
     let digest = tokio::task::spawn_blocking(move || {
         let mut digest = Sha256::new();
         let input = InspectReader::new(StreamReader::new(Box::pin(chunks)), |bytes| digest.update(bytes));
@@ -125,5 +277,32 @@ pub(super) async fn download(
                 causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
             ))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A server behind a proxy with a body limit.
+    impl PartSink for (usize, Vec<u8>) {
+        async fn put(&mut self, offset: u64, part: Bytes, _: bool) -> Result<(), Failure> {
+            assert_eq!(offset, self.1.len() as u64);
+            if part.len() > self.0 {
+                return Err(Failure(Some(StatusCode::PAYLOAD_TOO_LARGE), String::new()));
+            }
+            self.1.extend(&part);
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn parts_shrink_to_pass_a_proxy_that_takes_one_mebibyte() {
+        let frame: Bytes = (0..700_000_u32).flat_map(u32::to_be_bytes).collect();
+        let mut parts = Parts { sink: (1 << 20, Vec::new()), offset: 0, limit: MAX_PART };
+        for _ in 0..2 {
+            parts.send(frame.clone(), false).await.unwrap();
+        }
+        assert!(parts.sink.1 == frame.repeat(2));
     }
 }

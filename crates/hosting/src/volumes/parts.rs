@@ -1,0 +1,114 @@
+//! Receives a backup in parts, which pass proxies that limit request bodies and can be repeated. The parts feed one
+//! encrypting task, so an upload does not outlive the server process.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use host_proto::id::HostId;
+use host_proto::task::backup::{LAST_HEADER, MAX_PART};
+use server_base::http::problem::ApiError;
+use server_base::http::request::PathPart;
+use server_base::lock;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use super::transfer;
+use crate::Context;
+
+/// How long an upload waits for its next part, and how long its outcome is kept for a repeated one.
+const PATIENCE: Duration = Duration::from_secs(600);
+/// How often a waiting upload checks that its backup still runs.
+const CHECK: Duration = Duration::from_secs(1);
+
+/// The uploads, by backup.
+pub(super) type Uploads = Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Upload>>>>;
+
+#[derive(Debug)]
+pub(super) struct Upload {
+    /// `None` ends the stream.
+    parts: mpsc::Sender<Option<Bytes>>,
+    received: u64,
+    outcome: watch::Receiver<Option<Result<(), ApiError>>>,
+}
+
+fn interrupted() -> ApiError {
+    ApiError::conflict("the transfer was interrupted; take the backup again")
+}
+
+/// Takes one part. What the server has of it already is skipped.
+pub(super) async fn receive(
+    State(context): State<Context>,
+    PathPart(id): PathPart,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let (host, offset) = (transfer::host(&context, &headers).await?, transfer::offset(&headers)?);
+    transfer::running(&context, &id, &host).await?;
+    let part = axum::body::to_bytes(body, MAX_PART).await.map_err(|_| ApiError::too_large(MAX_PART))?;
+    let upload = {
+        let mut uploads = lock(&context.backups.uploads);
+        if offset == 0 {
+            uploads.entry(id.clone()).or_insert_with(|| Arc::new(start(&context, &id, host).into()));
+        }
+        uploads.get(&id).cloned().ok_or_else(interrupted)?
+    };
+    let mut upload = upload.lock().await;
+    let known = upload.received.checked_sub(offset).ok_or_else(interrupted)?;
+    let new = part.slice(usize::try_from(known).unwrap_or(usize::MAX).min(part.len())..);
+    let (length, is_last) = (new.len() as u64, headers.contains_key(LAST_HEADER));
+    let is_open = upload.parts.send(Some(new)).await.is_ok();
+    upload.received += length;
+    if is_last {
+        let _ = upload.parts.send(None).await;
+    }
+    if is_last || !is_open {
+        let outcome = upload.outcome.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        outcome.ok_or_else(interrupted)??;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn start(context: &Context, id: &str, host: HostId) -> Upload {
+    let ((parts, queue), (report, outcome)) = (mpsc::channel(1), watch::channel(None));
+    let (context, id) = (context.clone(), id.to_owned());
+    let source = Source { context: context.clone(), id: id.clone(), host: host.clone(), queue };
+    context.base.clone().spawn(async move {
+        let chunks = stream::try_unfold(source, Source::next).boxed();
+        report.send_replace(Some(transfer::store(&context, &id, &host, chunks).await));
+        tokio::time::sleep(PATIENCE).await;
+        lock(&context.backups.uploads).remove(&id);
+    });
+    Upload { parts, received: 0, outcome }
+}
+
+struct Source {
+    context: Context,
+    id: String,
+    host: HostId,
+    queue: mpsc::Receiver<Option<Bytes>>,
+}
+
+impl Source {
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        let mut stopping = self.context.base.stopping.clone();
+        for _ in 0..PATIENCE.as_secs() / CHECK.as_secs() {
+            let waited = tokio::select! {
+                waited = timeout(CHECK, self.queue.recv()) => waited,
+                () = server_base::tasks::stopped(&mut stopping) => break,
+            };
+            match waited {
+                Ok(Some(part)) => return Ok(part.map(|part| (part, self))),
+                Err(_) if transfer::running(&self.context, &self.id, &self.host).await.is_ok() => {}
+                _ => break,
+            }
+        }
+        Err(io::ErrorKind::ConnectionAborted.into())
+    }
+}
