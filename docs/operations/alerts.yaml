@@ -98,6 +98,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A deployment did not work and was taken back. muster deployments list says which and why
+      - alert: MusterDomainCertificateEnds
+        expr: muster_domain_certificate_end_seconds - time() < 10 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: A domain's certificate expires within 10 days. muster domains list shows which, and why it was not renewed
       - alert: MusterHostsAdopt
         expr: muster_hosts_adopting > 0
         for: 1h

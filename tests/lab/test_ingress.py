@@ -257,3 +257,14 @@ def test_certificates_are_renewed_and_a_new_primary_takes_over(world: World) -> 
         "rate limits" in cluster.plane.tool("domains", "retry", "lost.test")[2],
         "a retry must be refused",
     )
+
+
+@full_only
+def test_an_order_that_fails_behind_ufw_names_it(world: World) -> None:
+    cluster = Cluster(world, 1)
+    ca, [host] = Pebble(cluster), cluster.hosts
+    host.run("sh", "-c", "ufw allow 443/tcp && ufw --force enable")
+    ca.point(NAME, host.ip)
+    deploy(cluster, "v1")
+    fix = "blocks port 80; run `ufw allow 80/tcp`"
+    wait_for("the reason", lambda: fix in cluster.plane.must("domains", "list"), 200, pause=1)

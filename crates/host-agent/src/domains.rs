@@ -1,12 +1,14 @@
 //! The agent's part of ingress: it carries out certificate orders (REQ-10) and reports which backends netd's proxy uses.
 
+mod firewall;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 
 use host_drivers::netd;
-use host_proto::desired::{Acme, Ingress};
+use host_proto::desired::Ingress;
 use host_proto::id::CertificateId;
 use host_proto::message::{IngressStatus, Intervals, Metrics, ToServer};
 use tokio::sync::watch;
@@ -43,7 +45,7 @@ impl IngressTask {
                     if changed.is_err() { return }
                     // Every connection begins with a state, so this also repeats what a lost connection dropped.
                     reported = None;
-                    orders.update(self.desired.borrow().as_ref().and_then(|it| it.acme.as_ref()));
+                    orders.update(self.desired.borrow().as_ref());
                     orders.results.values().flatten().for_each(|result| self.link.send(result.clone()));
                 }
                 Some(Ok((id, result))) = orders.running.join_next() => {
@@ -87,8 +89,8 @@ struct Orders {
 }
 
 impl Orders {
-    fn update(&mut self, acme: Option<&Acme>) {
-        let Some(acme) = acme else {
+    fn update(&mut self, ingress: Option<&Ingress>) {
+        let Some(Ingress { acme: Some(acme), http_port, https_port, .. }) = ingress else {
             *self = Self::default();
             return;
         };
@@ -96,9 +98,10 @@ impl Orders {
         for order in &acme.orders {
             self.results.entry(order.cert_id.clone()).or_insert_with(|| {
                 tracing::info!("ordering a certificate for {}", order.name);
-                let (acme, order) = (acme.clone(), order.clone());
+                let (acme, order, ports) = (acme.clone(), order.clone(), [*http_port, *https_port]);
                 self.running.spawn(async move {
                     let result = ingress::acme::obtain(&acme, &order).await;
+                    let result = firewall::explain(result, ports).await;
                     (order.cert_id, result.map_or_else(ToServer::CertFailed, ToServer::CertIssued))
                 });
                 None

@@ -3,6 +3,7 @@
 
 mod certificates;
 pub(crate) mod conflicts;
+mod renewal;
 pub(crate) mod routes;
 mod settings;
 mod snapshot;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host_proto::id::{HostId, ProjectId, ReplicaId};
+use host_proto::id::{CertificateId, HostId, ProjectId, ReplicaId};
 use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use model::UnixMillis;
 use model::hosting::{Phase, ProjectWorld, Replica};
@@ -50,12 +51,14 @@ pub(crate) struct Ingress {
     watched: Mutex<Option<BTreeSet<ProjectId>>>,
     /// The backends that each ingress host last reported.
     backends: Mutex<BTreeMap<HostId, BTreeSet<ReplicaId>>>,
+    /// When the CA wants each certificate renewed.
+    suggested: Mutex<BTreeMap<CertificateId, UnixMillis>>,
 }
 
 impl Ingress {
     pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
-        let (snapshot, stale, wake, watched, backends) = Default::default();
-        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, backends })
+        let (snapshot, stale, wake, watched, backends, suggested) = Default::default();
+        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, backends, suggested })
     }
 
     /// The background task.
@@ -96,7 +99,9 @@ impl Ingress {
             return Ok(snapshot.clone());
         }
         *lock(&self.watched) = None;
-        let new = Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live)).await?);
+        let suggested = lock(&self.suggested).clone();
+        let new =
+            Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &suggested)).await?);
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
         *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
         if let Some(old) = cached.replace(new.clone()).filter(|old| !old.serves_the_same(&new)) {

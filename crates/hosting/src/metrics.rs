@@ -7,6 +7,9 @@ use store::{ServiceMark, StoreError};
 
 use crate::services::Services;
 
+/// The end of the year 9999, which stands for no expiry in X.509.
+const NO_EXPIRY: u64 = 253_402_300_799;
+
 /// Words for states, each with a number.
 type Counted<const N: usize> = [(&'static str, u64); N];
 
@@ -27,6 +30,8 @@ pub struct Hosting {
     pub ready: u64,
     /// Finished deployments by outcome.
     pub deployments: Counted<2>,
+    /// The earliest expiry among the served certificates of each source, in Unix seconds.
+    pub certificate_ends: Counted<2>,
 }
 
 impl Hosting {
@@ -57,7 +62,13 @@ impl Hosting {
         let ended = &services.ended;
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let without_engine = marks.iter().filter(|mark| live.is_without_engine(&mark.id)).count();
+        let ingress = services.ingress.snapshot().await?;
+        let first_end = |(source, is_acme)| {
+            let served = ingress.served().filter(|it| it.acme_directory.is_some() == is_acme);
+            (source, served.map(|it| it.not_after.0.unsigned_abs() / 1000).min().unwrap_or(NO_EXPIRY))
+        };
         Ok(Self {
+            certificate_ends: [("acme", true), ("uploaded", false)].map(first_end),
             hosts: [("online", online), ("offline", offline), ("joining", joining)],
             adopting: marks.iter().filter(|mark| mark.adopting).count() as u64,
             without_engine: without_engine as u64,

@@ -2,6 +2,7 @@
 //! the account key's thumbprint, so every proxy can answer without knowing about the order.
 
 mod precheck;
+pub mod renewal;
 mod transport;
 
 use std::time::Duration;
@@ -12,8 +13,8 @@ use host_proto::Secret;
 use host_proto::desired::{Acme, AcmeOrder};
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order, OrderStatus,
-    RetryPolicy,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error, Identifier, Key, NewOrder,
+    Order, OrderStatus, RetryPolicy,
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -64,7 +65,7 @@ pub async fn obtain(acme: &Acme, order: &AcmeOrder) -> Result<CertIssued, CertFa
 
 async fn issue(acme: &Acme, wanted: &AcmeOrder, transport: Transport) -> Result<CertIssued, Error> {
     let account = register(acme, transport).await?;
-    let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(wanted.name.clone())])).await?;
+    let mut order = new_order(&account, wanted).await?;
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         if authorization.status == AuthorizationStatus::Pending {
@@ -81,6 +82,19 @@ async fn issue(acme: &Acme, wanted: &AcmeOrder, transport: Transport) -> Result<
         chain_pem: order.poll_certificate(&POLLING).await?,
         key_pem,
     })
+}
+
+/// Naming the certificate that an order replaces exempts it from rate limits. A CA that objects gets a plain order.
+async fn new_order(account: &Account, wanted: &AcmeOrder) -> Result<Order, Error> {
+    let names = [Identifier::Dns(wanted.name.clone())];
+    if let Some((authority, serial)) = wanted.replaces.as_deref().and_then(|it| it.split_once('.')) {
+        let old = CertificateIdentifier { authority_key_identifier: authority.into(), serial: serial.into() };
+        match account.new_order(&NewOrder::new(&names).replaces(old)).await {
+            Err(error) if explain(&error, "").0 != CertFailure::RateLimited => {}
+            result => return result,
+        }
+    }
+    account.new_order(&NewOrder::new(&names)).await
 }
 
 /// The CA returns the existing account for a key that it knows.

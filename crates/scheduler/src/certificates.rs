@@ -60,7 +60,7 @@ pub fn best<'a>(certificates: &'a [Certificate], name: &str, now: UnixMillis) ->
         .max_by_key(|it| (now < it.not_after, it.acme_directory.is_none(), it.created_at))
 }
 
-/// When a replacement is ordered: with a third of the lifetime left, up to 2% earlier to spread renewals.
+/// When a replacement is ordered: when the CA suggests, or with a third of the lifetime left, up to 2% earlier to spread renewals.
 pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
     let Certificate { not_before, not_after, created_at, .. } = *certificate;
     match &certificate.acme_directory {
@@ -69,6 +69,11 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
         Some(issuer) if issuer != directory && !directory.contains("staging") => created_at,
         Some(_) => {
             let lifetime = not_after.since(not_before);
+            if let Some(at) = certificate.suggested_renewal {
+                // A CA that wants each new certificate renewed at once must not cause a loop. It backdates them by up to an hour.
+                let earliest = not_before.after(Duration::from_hours(2));
+                return at.max(earliest).min(not_after.before(lifetime / 10));
+            }
             let jitter = certificate.id.as_str().bytes().map(u32::from).sum::<u32>() % 100;
             // A backdated certificate must not be due on arrival.
             not_after.before((lifetime / 3 + lifetime / 5_000 * jitter).min(not_after.since(created_at) / 2))

@@ -38,6 +38,7 @@ fn certificate(name: &str, directory: Option<&str>, days: i64) -> Certificate {
         not_before: minute(0),
         not_after: minute(days * DAY),
         created_at: minute(0),
+        suggested_renewal: None,
     }
 }
 
@@ -78,6 +79,16 @@ fn renewal_is_due_with_a_third_left_or_from_another_ca_or_when_an_upload_expires
     let backdated = Certificate { not_before: minute(-90 * DAY), ..certificate(NAME, Some(CA), 10) };
     assert_eq!(due(backdated), Some(5));
     assert!(renew_at(&certificate(NAME, Some(CA), 90), "https://staging.invalid") > minute(58 * DAY));
+}
+
+#[test]
+fn the_cas_suggestion_sets_the_renewal_but_neither_at_once_nor_at_the_very_end() {
+    for (suggested, expected) in [(5 * DAY, 5 * DAY), (70 * DAY, 70 * DAY), (-DAY, 120), (99 * DAY, 81 * DAY)]
+    {
+        let it =
+            Certificate { suggested_renewal: Some(minute(suggested)), ..certificate(NAME, Some(CA), 90) };
+        assert_eq!(renew_at(&it, CA), minute(expected));
+    }
 }
 
 #[test]

@@ -89,7 +89,16 @@ impl Snapshot {
             u8::from(self.hosting.is_some()).into(),
         )?;
         let Some(hosting) = &self.hosting else { return Ok(()) };
-        let Hosting { hosts, adopting, without_engine, services, wanted, ready, deployments } = hosting;
+        let Hosting {
+            hosts,
+            adopting,
+            without_engine,
+            services,
+            wanted,
+            ready,
+            deployments,
+            certificate_ends,
+        } = hosting;
         page.gauges("muster_hosts", "Hosts, by state", "state", hosts.iter().copied())?;
         let adopts = "Hosts with removals suspended until an operator allows them";
         page.gauge("muster_hosts_adopting", adopts, *adopting as f64)?;
@@ -98,6 +107,13 @@ impl Snapshot {
         page.gauges("muster_services", "Services, by state", "state", services.iter().copied())?;
         let replicas = [("wanted", *wanted), ("ready", *ready)];
         page.gauges("muster_replicas", "Desired and ready replicas", "state", replicas)?;
+        let help = "When the first certificate of a domain expires, by source";
+        page.gauges(
+            "muster_domain_certificate_end_seconds",
+            help,
+            "source",
+            certificate_ends.iter().copied(),
+        )?;
         let help = "Finished deployments, by outcome";
         page.counters("muster_deployments", help, "outcome", deployments.iter().copied())
     }

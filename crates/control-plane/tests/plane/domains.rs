@@ -214,3 +214,51 @@ async fn a_domain_that_the_hosts_cannot_serve_is_not_added() {
     refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");
     world.stop().await;
 }
+
+/// A CA that wants every certificate renewed at once. Returns its directory URL.
+async fn impatient_ca(authority: &Authority) -> String {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}/acme", listener.local_addr().unwrap());
+    let window = json!({"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"});
+    let body = json!({"renewalInfo": url, "suggestedWindow": window}).to_string();
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(authority.server_config(&["127.0.0.1"])));
+    tokio::spawn(async move {
+        loop {
+            let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
+            let _ = stream.shutdown().await;
+        }
+    });
+    url
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificates_expiry_is_a_metric_and_it_is_renewed_when_the_ca_asks() {
+    let dir = tempfile::tempdir().unwrap();
+    let world =
+        World::with(control_plane::RawConfig { public_metrics: true, ..crate::world::settings(dir.path()) })
+            .await;
+    let (api, authority) = (Api::of(&world).await, Authority::new("CA"));
+    let host = IngressHost::join(&world, &api, "h1").await;
+    let ca = json!({"acme_directory": impatient_ca(&authority).await, "acme_ca_pem": authority.pem()});
+    assert!(api.call("PATCH", "/ingress", Some(ca)).await.0.is_success());
+    deployed(&api, &web(1, NAME)).await;
+    let (first, key) = (host.order().await, rcgen::KeyPair::generate().unwrap());
+    let mut params = rcgen::CertificateParams::new([NAME.to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(2100, 1, 1);
+    params.use_authority_key_identifier_extension = true;
+    params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![1, 2, 3]);
+    params.serial_number = Some(0x87_u64.into());
+    let (chain_pem, key_pem) = (params.self_signed(&key).unwrap().pem(), Secret::new(key.serialize_pem()));
+    host.outbox
+        .send(ToServer::CertIssued(CertIssued { cert_id: first.cert_id, chain_pem, key_pem }))
+        .unwrap();
+
+    assert_eq!(host.state(|it| it.ingress?.acme?.orders.pop()?.replaces).await, "AQID.AIc");
+    let page = reqwest::get(world.url() + "/metrics").await.unwrap().text().await.unwrap();
+    assert!(page.contains("muster_domain_certificate_end_seconds{source=\"acme\"} 4102444800"), "{page}");
+    world.stop().await;
+}

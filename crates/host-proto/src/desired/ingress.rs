@@ -120,4 +120,7 @@ pub struct AcmeOrder {
     pub cert_id: CertificateId,
     /// The DNS name.
     pub name: String,
+    /// The certificate that it renews, as RFC 9773 identifies it. A hint to the CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }

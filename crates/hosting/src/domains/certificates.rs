@@ -113,6 +113,7 @@ pub(super) fn seal(
         not_before: UnixMillis(valid.not_before * 1000),
         not_after: UnixMillis(valid.not_after * 1000),
         created_at: now,
+        suggested_renewal: None,
     };
     let key = sealer.seal(&certificate.sealed_as(), key_pem.as_bytes()).map_err(|error| error.to_string())?;
     Ok((certificate, key))

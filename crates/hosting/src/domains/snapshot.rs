@@ -46,9 +46,15 @@ pub(super) fn addresses(host: &Host) -> &[IpAddr] {
 
 impl Snapshot {
     /// Reads the store, after storing the certificate decisions that are due.
-    pub(super) async fn build(store: &Store, sealer: &Sealer, live: &LiveHosts) -> Result<Self, StoreError> {
+    pub(super) async fn build(
+        store: &Store,
+        sealer: &Sealer,
+        live: &LiveHosts,
+        suggested: &BTreeMap<CertificateId, UnixMillis>,
+    ) -> Result<Self, StoreError> {
         loop {
-            let (rows, now) = (store.ingress().await?, clock::now());
+            let (mut rows, now) = (store.ingress().await?, clock::now());
+            rows.certificates.iter_mut().for_each(|it| it.suggested_renewal = suggested.get(&it.id).copied());
             let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
             let reachable: BTreeMap<_, _> =
                 all.iter().map(|it| (it.id.clone(), live.is_reachable(&it.id))).collect();
@@ -84,6 +90,16 @@ impl Snapshot {
             let (deadline, primary) = (world.next_deadline(now), primary(&candidates, &rows.orders).cloned());
             return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
         }
+    }
+
+    /// The certificates that are served.
+    pub(crate) fn served(&self) -> impl Iterator<Item = &model::hosting::ingress::Certificate> {
+        self.rows.certificates.iter().filter(|it| self.served.contains_key(&it.id))
+    }
+
+    /// Those of them that the current CA issued.
+    pub(super) fn renewable(&self) -> impl Iterator<Item = &model::hosting::ingress::Certificate> {
+        self.served().filter(|it| it.acme_directory.as_ref() == Some(&self.rows.settings.acme_directory))
     }
 
     pub(super) fn is_reachable(&self, host: &HostId) -> bool {
@@ -135,7 +151,9 @@ impl Snapshot {
     fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
         let own = |order: &Order| {
             let (id, _) = order.attempt.as_ref().filter(|(_, by)| by == host)?;
-            Some(AcmeOrder { cert_id: id.clone(), name: order.name.clone() })
+            let old = self.renewable().find(|it| it.covers(&order.name));
+            let replaces = old.and_then(|it| ingress::acme::renewal::identifier(&it.chain_pem));
+            Some(AcmeOrder { cert_id: id.clone(), name: order.name.clone(), replaces })
         };
         let orders: Vec<_> = self.rows.orders.iter().filter_map(own).collect();
         let (account, settings) =

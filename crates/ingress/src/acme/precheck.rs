@@ -1,24 +1,40 @@
 //! Fetches a challenge the way the CA would, so that a wrong DNS record does not count against the CA's rate limits.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use host_proto::desired::AcmeOrder;
 use host_proto::message::CertFailure::{self, DnsMismatch, Unreachable};
-use http::{Request, header};
+use http::{Request, Response, header};
 use http_body_util::Empty;
+use outbound::trust::{Judge, Shown};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_rustls::TlsConnector;
+use url::Url;
 
 use super::transport::exchange;
-use crate::CHALLENGE_PATH;
+use crate::{BoxError, CHALLENGE_PATH};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the other ingress hosts to apply a new route.
 const SETTLE: Duration = Duration::from_secs(3);
 const MAX_ADDRESSES: usize = 16;
+/// Let's Encrypt's limit.
+const MAX_REDIRECTS: usize = 10;
+
+/// What an address says to a challenge.
+#[derive(PartialEq, Eq)]
+enum Answer {
+    Right,
+    Wrong,
+    Silent,
+    /// Its redirects end at this URL without the right answer, for this reason.
+    Misdirected(String, String),
+}
 
 /// Passes if one address answers correctly and none answers wrongly: a host that is down must not prevent renewals.
 pub(super) async fn run(
@@ -36,20 +52,26 @@ pub(super) async fn run(
     let settled = Instant::now() + SETTLE;
     let answers = loop {
         let answers = join_all(addresses.iter().map(|ip| probe(order, (*ip, port).into(), thumbprint))).await;
-        if answers.iter().all(|it| *it == Some(true)) || Instant::now() >= settled {
+        if answers.iter().all(|it| *it == Answer::Right) || Instant::now() >= settled {
             break answers;
         }
         sleep(SETTLE / 6).await;
     };
+    if let Some(Answer::Misdirected(url, why)) =
+        answers.iter().find(|it| matches!(it, Answer::Misdirected(..)))
+    {
+        let fix = format!("let {CHALLENGE_PATH} reach an ingress host");
+        return Err((Unreachable, format!("{name} redirects the challenge to {url}: {why}; {fix}")));
+    }
     let elsewhere =
         |found| (DnsMismatch, format!("DNS points to another address: {name} resolves to {found}; {fix}"));
-    match addresses.iter().zip(&answers).find(|(_, answer)| **answer == Some(false)) {
+    match addresses.iter().zip(&answers).find(|(_, answer)| **answer == Answer::Wrong) {
         Some((ip, _)) if ours.contains(ip) => Err((
             Unreachable,
             format!("another program answers on {ip} port {port}; see `muster ingress status`"),
         )),
         Some((ip, _)) => Err(elsewhere(ip.to_string())),
-        None if answers.contains(&Some(true)) => Ok(()),
+        None if answers.contains(&Answer::Right) => Ok(()),
         None if addresses.iter().any(|ip| ours.contains(ip)) => Err((
             Unreachable,
             format!("{name} ({}) does not answer on port {port}; check the firewall", list(&addresses)),
@@ -58,14 +80,78 @@ pub(super) async fn run(
     }
 }
 
-/// Whether an address gives the right answer; `None` if it gives none.
-async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> Option<bool> {
-    let request =
-        Request::get(format!("{CHALLENGE_PATH}{}", order.cert_id)).header(header::HOST, &order.name);
-    let request = request.body(Empty::<Bytes>::new()).ok()?;
-    let fetch = async { exchange(TcpStream::connect(address).await?, request).await };
-    let response = timeout(PROBE_TIMEOUT, fetch).await.ok()?.ok()?;
-    Some(*response.body() == format!("{}.{thumbprint}", order.cert_id))
+async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> Answer {
+    let first =
+        Url::parse(&format!("http://{}:{}{CHALLENGE_PATH}{}", order.name, address.port(), order.cert_id));
+    let Ok(mut url) = first else { return Answer::Silent };
+    let (expected, mut why) = (format!("{}.{thumbprint}", order.cert_id), "too many redirects".to_owned());
+    for redirects in 0..=MAX_REDIRECTS {
+        let fetched = timeout(PROBE_TIMEOUT, fetch(&url, &order.name, address)).await;
+        let response = match fetched.unwrap_or_else(|_| Err("no response".into())) {
+            Ok(response) => response,
+            Err(_) if redirects == 0 => return Answer::Silent,
+            Err(error) => {
+                why = error.to_string();
+                break;
+            }
+        };
+        let location =
+            response.headers().get(header::LOCATION).and_then(|it| url.join(it.to_str().ok()?).ok());
+        match location.filter(|_| response.status().is_redirection()) {
+            Some(next) => url = next,
+            None if response.body().trim_ascii_end() == expected.as_bytes() => return Answer::Right,
+            None if redirects == 0 => return Answer::Wrong,
+            None => {
+                why = format!("wrong response ({})", response.status());
+                break;
+            }
+        }
+    }
+    Answer::Misdirected(url.as_str().chars().take(200).collect(), why)
+}
+
+/// One request. `address` is where `name` is being checked.
+async fn fetch(url: &Url, name: &str, address: SocketAddr) -> Result<Response<Bytes>, BoxError> {
+    let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
+    // A CA that validates on another port than 80 is a private one, with its own rules.
+    let is_usual_port = matches!(port, 80 | 443) || address.port() != 80;
+    if !matches!(url.scheme(), "http" | "https") || !is_usual_port || (host != name && url.domain().is_none())
+    {
+        return Err("the CA follows redirects only to host names, on ports 80 and 443".into());
+    }
+    let stream = if host == name {
+        TcpStream::connect((address.ip(), port)).await?
+    } else {
+        let resolved = outbound::dns::addresses(host).await?.into_iter().filter(|ip| !is_local(*ip));
+        TcpStream::connect(&resolved.map(|ip| SocketAddr::new(ip, port)).collect::<Vec<_>>()[..]).await?
+    };
+    let request = Request::get(&url[url::Position::BeforePath..url::Position::AfterQuery])
+        .header(header::HOST, &url[url::Position::BeforeHost..url::Position::AfterPort])
+        .header(header::USER_AGENT, "muster")
+        .body(Empty::<Bytes>::new())?;
+    if url.scheme() == "http" {
+        return exchange(stream, request).await;
+    }
+    let tls = TlsConnector::from(Arc::new(outbound::trust::client(AnyCertificate)?.with_no_client_auth()));
+    exchange(tls.connect(host.to_owned().try_into()?, stream).await?, request).await
+}
+
+/// Addresses that no CA reaches, and to which a stranger's redirect must not send us.
+fn is_local(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local() || ip.is_unspecified(),
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local() || ip.is_unspecified(),
+    }
+}
+
+/// The CA accepts any certificate here, because the domain may have none yet.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl Judge for AnyCertificate {
+    fn judge(&self, _: &Shown<'_>) -> Result<(), rustls::Error> {
+        Ok(())
+    }
 }
 
 fn list(addresses: &[IpAddr]) -> String {

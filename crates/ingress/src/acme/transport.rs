@@ -51,7 +51,10 @@ impl Transport {
         self.retry_after_s.load(Relaxed).saturating_mul(1000)
     }
 
-    async fn send(self, mut request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, BoxError> {
+    pub(super) async fn send(
+        self,
+        mut request: Request<BodyWrapper<Bytes>>,
+    ) -> Result<Response<Bytes>, BoxError> {
         let url = std::mem::take(request.uri_mut()).into_parts();
         let authority = url.authority.ok_or("the URL has no host")?;
         *request.uri_mut() = url.path_and_query.ok_or("the URL has no path")?.into();
@@ -69,7 +72,7 @@ impl Transport {
         let name = host.to_owned().try_into()?;
         let response = exchange(self.tls.connect(name, stream).await?, request).await?;
         self.retry_after_s.store(retry_after(&response).unwrap_or_default().as_secs(), Relaxed);
-        Ok(response.map(Full::new).into())
+        Ok(response)
     }
 }
 
@@ -79,7 +82,7 @@ impl HttpClient for Transport {
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
         let sent = self.clone().send(request);
-        Box::pin(async move { sent.await.map_err(Error::Other) })
+        Box::pin(async move { Ok(sent.await.map_err(Error::Other)?.map(Full::new).into()) })
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use base64::Engine as _;
 use host_proto::desired::{Acme, AcmeOrder};
 use host_proto::message::CertFailure;
-use ingress::acme::{generate_account_key, obtain, thumbprint};
+use ingress::acme::{generate_account_key, obtain, renewal, thumbprint};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -13,8 +14,9 @@ use crate::support::*;
 /// Stands in for a domain, and resolves without a name server.
 const NAME: &str = "127.0.0.1";
 
-/// An account at a CA that answers every request with a rate limit error.
-fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
+/// Serves these responses over TLS, one per connection, with `URL` replaced by its own. Returns that URL, its
+/// certificate, and a task that yields the requests.
+fn https(responses: Vec<(u16, String)>) -> (String, String, tokio::task::JoinHandle<Vec<String>>) {
     let ((listener, ca), own) = (scripted(), self_signed("crt_ca", NAME));
     let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
     let config =
@@ -25,26 +27,45 @@ fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
             .with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.expose().as_bytes()).unwrap());
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
     let url = format!("https://{NAME}:{}/", ca.port);
-    let directory = serde_json::json!({"newNonce": url, "newAccount": url, "newOrder": url}).to_string();
-    tokio::spawn(async move {
-        let problem = r#"{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many"}"#;
-        for (status, body) in [(200, directory.as_str()), (200, ""), (429, problem)] {
+    let own_url = url.clone();
+    let requests = tokio::spawn(async move {
+        let mut requests = Vec::new();
+        for (status, body) in responses {
             let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
-            read_until(&mut stream, "\r\n\r\n").await;
-            let headers = format!("Replay-Nonce: n\r\nRetry-After: 7200\r\nContent-Length: {}", body.len());
-            send(&mut stream, &format!("HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}")).await;
-            read_all(stream).await;
+            let (head, body) = (read_until(&mut stream, "\r\n\r\n").await, body.replace("URL", &own_url));
+            let headers = format!("Replay-Nonce: n\r\nRetry-After: 7200\r\nLocation: {own_url}");
+            send(
+                &mut stream,
+                &format!("HTTP/1.1 {status} X\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+            )
+            .await;
+            requests.push(head + &read_all(stream).await);
         }
+        requests
     });
+    (url, own.chain_pem, requests)
+}
+
+const DIRECTORY: &str =
+    r#"{"newNonce": "URL", "newAccount": "URL", "newOrder": "URL", "renewalInfo": "URLari"}"#;
+
+fn problem(status: u16, kind: &str) -> (u16, String) {
+    (status, format!(r#"{{"type": "urn:ietf:params:acme:error:{kind}", "detail": "no"}}"#))
+}
+
+/// An account at a CA that answers every request with a rate limit error.
+fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
+    let (url, ca_pem, _) =
+        https(vec![(200, DIRECTORY.into()), (200, String::new()), problem(429, "rateLimited")]);
     let acme = Acme {
         directory_url: url,
-        ca_pem: own.chain_pem,
+        ca_pem,
         account_key_pem: generate_account_key().unwrap(),
         check_port: Some(check_port),
         addresses: vec!["192.0.2.7".parse().unwrap()],
         ..Acme::default()
     };
-    (acme, AcmeOrder { cert_id: "crt_1".parse().unwrap(), name: NAME.to_owned() })
+    (acme, AcmeOrder { cert_id: "crt_1".parse().unwrap(), name: NAME.to_owned(), replaces: None })
 }
 
 #[tokio::test]
@@ -63,4 +84,72 @@ async fn a_rate_limit_is_reported_with_its_retry_after() {
     it.change(|config| config.ingress.acme_thumbprint = thumbprint(&acme.account_key_pem).unwrap()).await;
     let failure = obtain(&acme, &order).await.unwrap_err();
     assert_eq!((failure.code, failure.retry_after_ms), (CertFailure::RateLimited, 7_200_000), "{failure:?}");
+}
+
+/// A port that redirects every request, as a CDN does.
+fn redirecting(location: String) -> u16 {
+    let (listener, upstream) = scripted();
+    tokio::spawn(async move {
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            read_until(&mut stream, "\r\n\r\n").await;
+            send(
+                &mut stream,
+                &format!("HTTP/1.1 301 X\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n"),
+            )
+            .await;
+        }
+    });
+    upstream.port
+}
+
+#[tokio::test]
+async fn the_check_follows_a_redirect_to_https_with_any_certificate_and_then_asks_the_ca() {
+    let (mut acme, order) = rate_limited(0);
+    let (origin, ..) = https(vec![(200, format!("crt_1.{}", thumbprint(&acme.account_key_pem).unwrap()))]);
+    acme.check_port = Some(redirecting(origin));
+    assert_eq!(obtain(&acme, &order).await.unwrap_err().code, CertFailure::RateLimited);
+}
+
+#[tokio::test]
+async fn a_redirect_that_the_ca_would_not_follow_is_named() {
+    let named = async |location: &str, reason| {
+        let (acme, order) = rate_limited(redirecting(location.to_owned()));
+        let failure = obtain(&acme, &order).await.unwrap_err();
+        has(&failure.message, "redirects the challenge");
+        has(&failure.message, reason);
+    };
+    tokio::join!(named("/again", "too many redirects"), named("ftp://127.0.0.1/", "only to host names"));
+}
+
+#[tokio::test]
+async fn the_renewal_window_is_fetched_by_the_certificates_identifier() {
+    let info = r#"{"suggestedWindow": {"start": "1970-01-01T00:01:00Z", "end": "1970-01-01T00:02:00.5Z"}}"#;
+    let (url, ca, requests) = https(vec![(200, DIRECTORY.into()), (200, info.into()), (200, "{}".into())]);
+    let window = renewal::window(&url, &ca, "a.b").await.unwrap().unwrap();
+    assert_eq!((window.start, window.end, window.retry_after.as_secs()), (60, 120, 7200));
+    assert_eq!(renewal::window(&url, &ca, "a.b").await.unwrap(), None);
+    has(&requests.await.unwrap()[1], "GET /ari/a.b ");
+}
+
+#[tokio::test]
+async fn a_renewal_names_the_old_certificate_unless_the_ca_objects() {
+    let nonce = || (200, String::new());
+    let opening = [(200, DIRECTORY.into()), nonce(), (200, "{}".into())];
+    let orders = [nonce(), problem(409, "alreadyReplaced"), nonce(), problem(429, "rateLimited")];
+    let (directory_url, ca_pem, requests) = https([&opening[..], &orders].concat());
+    let acme =
+        Acme { directory_url, ca_pem, account_key_pem: generate_account_key().unwrap(), ..Acme::default() };
+    let order =
+        AcmeOrder { cert_id: "crt_1".parse().unwrap(), name: NAME.into(), replaces: Some("a.b".into()) };
+    assert_eq!(obtain(&acme, &order).await.unwrap_err().code, CertFailure::RateLimited);
+    let replaces = |request: &String| {
+        let payload = request.split(r#""payload":""#).nth(1).unwrap().split('"').next().unwrap();
+        let payload = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(payload).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&payload).unwrap()["replaces"].as_str().map(str::to_owned)
+    };
+    assert_eq!(
+        requests.await.unwrap()[4..].iter().step_by(2).map(replaces).collect::<Vec<_>>(),
+        [order.replaces, None]
+    );
 }

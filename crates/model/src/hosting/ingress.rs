@@ -120,6 +120,8 @@ pub struct Certificate {
     pub not_after: UnixMillis,
     /// When it was stored.
     pub created_at: UnixMillis,
+    /// When its CA wants it renewed. Not stored: the leader asks again.
+    pub suggested_renewal: Option<UnixMillis>,
 }
 
 impl Certificate {

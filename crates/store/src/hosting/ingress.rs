@@ -170,6 +170,7 @@ fn certificate(row: &Row<'_>) -> Result<(Certificate, SealedSecret), StoreError>
         not_before: millis(row, 5)?,
         not_after: millis(row, 6)?,
         created_at: millis(row, 7)?,
+        suggested_renewal: None,
     };
     Ok((certificate, SealedSecret { key_id: row.get(8)?, ciphertext: row.get(9)? }))
 }

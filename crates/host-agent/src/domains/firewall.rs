@@ -1,0 +1,114 @@
+//! Names a ufw or firewalld that closes the ingress ports. The host's own checks cannot notice one, because they go over
+//! loopback. Only the summaries are read, so the result is a hint and never stops an order.
+
+use std::time::Duration;
+
+use host_proto::message::{CertFailed, CertFailure, CertIssued};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Logs a firewall that closes the HTTP or HTTPS port, and adds it to the reason of a failed order.
+pub(super) async fn explain(
+    mut result: Result<CertIssued, CertFailed>,
+    ports: [u16; 2],
+) -> Result<CertIssued, CertFailed> {
+    let (ufw, firewalld) =
+        tokio::join!(output("ufw", &["status", "verbose"]), output("firewall-cmd", &["--list-all"]));
+    if let Some(hint) = hint(&ufw, &firewalld, ports) {
+        tracing::warn!("{hint}");
+        if let Err(failure) = &mut result
+            && failure.code != CertFailure::RateLimited
+        {
+            failure.message = format!("{hint}. {}", failure.message);
+        }
+    }
+    result
+}
+
+/// Empty if the program is missing or fails.
+async fn output(program: &str, args: &[&str]) -> String {
+    let output =
+        tokio::process::Command::new(program).args(args).env("LC_ALL", "C").kill_on_drop(true).output();
+    let output = tokio::time::timeout(TIMEOUT, output).await.ok().and_then(Result::ok);
+    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+}
+
+fn hint(ufw: &str, firewalld: &str, ports: [u16; 2]) -> Option<String> {
+    let closed = |closes: fn(&str, u16) -> bool, summary| {
+        let closed: Vec<_> = ports.iter().filter(|it| closes(summary, **it)).map(u16::to_string).collect();
+        (!closed.is_empty()).then(|| closed.join(","))
+    };
+    if let Some(ports) = closed(ufw_closes, ufw) {
+        return Some(format!("ufw on the ingress host blocks port {ports}; run `ufw allow {ports}/tcp`"));
+    }
+    let ports = closed(firewalld_closes, firewalld)?;
+    let add: Vec<_> = ports.split(',').map(|port| format!("--add-port={port}/tcp")).collect();
+    Some(format!(
+        "firewalld on the ingress host blocks port {ports}; run `firewall-cmd --permanent {}` and reload it",
+        add.join(" ")
+    ))
+}
+
+/// Whether a word such as `80`, `80,443/tcp` or `1-99/tcp` includes a TCP port.
+fn includes(word: &str, port: u16) -> bool {
+    word.trim_end_matches("/tcp").split(',').any(|range| {
+        let (low, high) = range.split_once([':', '-']).unwrap_or((range, range));
+        !word.ends_with("/udp")
+            && matches!((low.parse(), high.parse()), (Ok(low), Ok(high)) if (low..=high).contains(&port))
+    })
+}
+
+/// The first rule for the port and all sources decides, and otherwise the default.
+fn ufw_closes(status: &str, port: u16) -> bool {
+    let rule = |line: &str| {
+        let (head, from) = line.split_once(" IN ").filter(|_| !line.contains("(v6)"))?;
+        let (to, action) = head.rsplit_once(' ')?;
+        let matches = to.split(' ').any(|word| word == "Anywhere" || includes(word, port));
+        (matches && from.trim_start().starts_with("Anywhere")).then_some(matches!(action, "DENY" | "REJECT"))
+    };
+    status.contains("Status: active")
+        && status.lines().find_map(rule).unwrap_or_else(|| !status.contains("allow (incoming)"))
+}
+
+fn firewalld_closes(zone: &str, port: u16) -> bool {
+    let words =
+        |name: &str| zone.lines().find_map(|it| it.trim().strip_prefix(name)).unwrap_or_default().split(' ');
+    words("target:").any(|it| matches!(it, "default" | "DROP" | "REJECT" | "%%REJECT%%"))
+        && !words("services:").any(|it| matches!((it, port), ("http", 80) | ("https", 443)))
+        && !words("ports:").any(|it| includes(it, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UFW: &str = "Status: active\nDefault: deny (incoming), allow (outgoing), deny (routed)\n\n\
+        To                         Action      From\n22/tcp                     LIMIT IN    Anywhere\n";
+
+    #[test]
+    fn ufw_is_named_with_the_ports_that_it_closes() {
+        let hint = |rules: &str| hint(&format!("{UFW}{rules}"), "", [80, 443]).unwrap_or_default();
+        assert!(hint("").ends_with("blocks port 80,443; run `ufw allow 80,443/tcp`"));
+        assert!(
+            hint("443  ALLOW IN  Anywhere\n80/tcp  ALLOW IN  10.0.0.0/8\n80/udp  ALLOW IN  Anywhere")
+                .contains("port 80;")
+        );
+        assert!(hint("443/tcp  DENY IN  Anywhere\n1:999/tcp  ALLOW IN  Anywhere").contains("port 443;"));
+        assert_eq!(hint("80,443/tcp (WWW Full)  ALLOW IN  Anywhere"), "");
+        assert!(
+            !ufw_closes("Status: inactive\n", 80) && !ufw_closes(&UFW.replace("deny (in", "allow (in"), 80)
+        );
+    }
+
+    #[test]
+    fn firewalld_is_named_with_the_ports_that_it_closes() {
+        let zone = |target, services, ports| {
+            let zone =
+                format!("public (active)\n  target: {target}\n  services: {services}\n  ports: {ports}\n");
+            hint("", &zone, [80, 443]).unwrap_or_default()
+        };
+        assert!(zone("default", "ssh https", "").contains("--permanent --add-port=80/tcp`"));
+        assert_eq!(zone("default", "http", "400-500/tcp") + &zone("ACCEPT", "", ""), "");
+        assert_eq!(hint("", "", [80, 443]), None);
+    }
+}

@@ -1,0 +1,54 @@
+//! Asks the CA when it wants each certificate renewed (ARI). Without an answer, the usual schedule applies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ingress::acme::renewal::{Window, identifier, window};
+use model::UnixMillis;
+use model::hosting::ingress::{Certificate, Settings};
+use server_base::{clock, lock};
+
+use super::{Ingress, TICK};
+
+/// How often to ask, unless the CA says.
+const INTERVAL: Duration = Duration::from_hours(6);
+
+impl Ingress {
+    /// The background task.
+    pub(crate) async fn poll_renewal_windows(self: Arc<Self>) {
+        let mut next = BTreeMap::new();
+        loop {
+            tokio::time::sleep(TICK).await;
+            let Ok(snapshot) = self.snapshot().await else { continue };
+            let stored = |id: &_| snapshot.rows.certificates.iter().any(|it| it.id == *id);
+            if next.len() > snapshot.rows.certificates.len() {
+                next.retain(|id, _| stored(id));
+                lock(&self.suggested).retain(|id, _| stored(id));
+            }
+            let now = clock::now();
+            let is_due =
+                |it: &&Certificate| now < it.not_after && next.get(&it.id).is_none_or(|at| *at <= now);
+            let Some(certificate) = snapshot.renewable().find(is_due) else { continue };
+            let window = fetch(&snapshot.rows.settings, certificate).await;
+            let wait = window.map(|it| it.retry_after).filter(|it| !it.is_zero()).unwrap_or(INTERVAL);
+            next.insert(certificate.id.clone(), now.after(wait.clamp(Duration::from_mins(1), 4 * INTERVAL)));
+            if let Some(Window { start, end, .. }) = window {
+                // Spread over the window, and the same for a certificate each time.
+                let share = certificate.id.as_str().bytes().map(i64::from).sum::<i64>() % 100;
+                let at = UnixMillis((start + (end - start) * share / 100) * 1000);
+                if lock(&self.suggested).insert(certificate.id.clone(), at) != Some(at) {
+                    self.invalidate();
+                }
+            }
+        }
+    }
+}
+
+async fn fetch(settings: &Settings, certificate: &Certificate) -> Option<Window> {
+    let identifier = identifier(&certificate.chain_pem)?;
+    window(&settings.acme_directory, &settings.acme_ca_pem, &identifier).await.unwrap_or_else(|error| {
+        tracing::warn!("cannot ask the CA when to renew {}: {error}", certificate.names.join(", "));
+        None
+    })
+}
