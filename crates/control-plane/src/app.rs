@@ -188,6 +188,9 @@ impl App {
         let base = self.context(self.about(&listeners)?, stopping.clone());
         let agents = self.fleet.start(&base, listeners.opamp)?;
         server_base::start(&base);
+        if let Some(retention) = self.config.audit_retention {
+            base.spawn(server_base::expire_audit(self.store.clone(), retention));
+        }
         let mut context = Context {
             base,
             fleet: self.fleet.clone(),
@@ -208,7 +211,8 @@ impl App {
         };
         let tls = self.certificates.as_ref().map(|source| source.server_config(&[b"h2", b"http/1.1"]));
         let console = TcpListener::from_std(listeners.console)?;
-        let console = tokio::spawn(serve(console, tls.transpose()?, public, stopping));
+        let proxies = self.config.trusted_proxies.clone();
+        let console = tokio::spawn(serve(console, tls.transpose()?, proxies, public, stopping));
         listening();
 
         let readiness = context.readiness.clone();
@@ -251,8 +255,13 @@ impl App {
         let stopping = base.stopping.clone();
         let dispatcher = Dispatcher { base, cluster, fleet, follower: router(context.clone()), leader };
         let listener = TcpListener::from_std(listener)?;
-        let peers =
-            tokio::spawn(serve(listener, self.cluster.server_config(), dispatcher.internal(), stopping));
+        let peers = tokio::spawn(serve(
+            listener,
+            self.cluster.server_config(),
+            Default::default(),
+            dispatcher.internal(),
+            stopping,
+        ));
         tracing::info!(epoch = self.cluster.epoch(), %address, "joining the cluster as server {} at {address}", self.cluster.epoch());
         self.cluster.advertise(address).await;
         Ok((dispatcher.public(), peers))

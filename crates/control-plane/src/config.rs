@@ -56,6 +56,8 @@ pub struct RawConfig {
     pub max_agents: u64,
     /// `--agent-expiry`: how long a disconnected agent is remembered, such as `30d`; 0: for ever.
     pub agent_expiry: String,
+    /// `--audit-retention`: how long audit entries are kept; 0: forever.
+    pub audit_retention: String,
     /// `--rollout-patience`: how long a rollout waits for agents that left before they answered, such as `5m`; 0: without
     /// end, where nobody else of the batch is left.
     pub rollout_patience: String,
@@ -98,6 +100,7 @@ pub struct Config {
     pub(crate) max_message: MessageLimit,
     pub(crate) max_agents: Option<u64>,
     pub(crate) agent_expiry: Option<Duration>,
+    pub(crate) audit_retention: Option<Duration>,
     pub(crate) rollout_patience: Option<Duration>,
     pub(crate) timers: hosting::Timers,
     pub(crate) public_metrics: bool,
@@ -184,6 +187,7 @@ impl RawConfig {
             max_message: "16MiB".to_owned(),
             max_agents: 0,
             agent_expiry: "30d".to_owned(),
+            audit_retention: "0".to_owned(),
             rollout_patience: "5m".to_owned(),
             host_offline_after: "60s".to_owned(),
             failover_after: "2m".to_owned(),
@@ -268,6 +272,7 @@ impl RawConfig {
             max_message: max_message(&self.max_message)?,
             max_agents: (self.max_agents > 0).then_some(self.max_agents),
             agent_expiry: duration("--agent-expiry", &self.agent_expiry)?,
+            audit_retention: duration("--audit-retention", &self.audit_retention)?,
             rollout_patience: duration("--rollout-patience", &self.rollout_patience)?,
             timers: timers(&self.host_offline_after, &self.failover_after)?,
             public_metrics: self.public_metrics,

@@ -116,6 +116,8 @@ impl Runtime {
             cursor,
         };
         let server = Server::new(endpoint, protocol_settings(&settings));
+        let proxies = settings.trusted_proxies.clone();
+        server.set_trusted_proxies(move |address| proxies.trusts(address));
         server.admission().set_limit(settings.max_admissions);
         crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
         crate::configs::own_metrics::mount(&server);

@@ -235,7 +235,7 @@ pub(crate) struct ServerArgs {
     /// Serve /metrics on the console port without authentication
     #[arg(long, env = "MUSTER_PUBLIC_METRICS")]
     pub(crate) public_metrics: bool,
-    /// Trust X-Forwarded headers from this reverse proxy address or network (repeatable)
+    /// Trust X-Forwarded and PROXY protocol headers from this reverse proxy address or network (repeatable)
     #[arg(long, env = "MUSTER_TRUSTED_PROXY", value_name = "CIDR", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
     #[command(flatten)]
@@ -269,6 +269,9 @@ pub(crate) struct CommonArgs {
     /// Retention period for disconnected agents (90s, 15m, 12h, 30d); 0 keeps them forever
     #[arg(long, env = "MUSTER_AGENT_EXPIRY", default_value = "30d", value_name = "DURATION")]
     pub(crate) agent_expiry: String,
+    /// Retention period for audit log entries (12h, 365d); 0 keeps them forever
+    #[arg(long, env = "MUSTER_AUDIT_RETENTION", default_value = "0", value_name = "DURATION")]
+    pub(crate) audit_retention: String,
     /// How long a rollout waits for agents that disconnect before responding (90s, 15m, 12h); 0 for no limit
     #[arg(long, env = "MUSTER_ROLLOUT_PATIENCE", default_value = "5m", value_name = "DURATION")]
     pub(crate) rollout_patience: String,

@@ -71,6 +71,7 @@ pub(crate) fn with_common(raw: RawConfig, common: &CommonArgs) -> RawConfig {
         max_message: common.max_message.clone(),
         max_agents: common.max_agents,
         agent_expiry: common.agent_expiry.clone(),
+        audit_retention: common.audit_retention.clone(),
         rollout_patience: common.rollout_patience.clone(),
         host_offline_after: common.host_offline_after.clone(),
         failover_after: common.failover_after.clone(),

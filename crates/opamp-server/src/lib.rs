@@ -27,6 +27,7 @@ mod http;
 mod listener;
 mod outbox;
 mod pollers;
+pub mod proxy_protocol;
 mod requests;
 mod seldom;
 pub mod server;

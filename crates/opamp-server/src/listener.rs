@@ -69,11 +69,18 @@ fn is_passing(error: &io::Error) -> bool {
 
 async fn welcome<H: Handler>(
     shared: Arc<Shared<H>>,
-    stream: TcpStream,
-    address: SocketAddr,
+    mut stream: TcpStream,
+    mut address: SocketAddr,
     tls: Option<TlsSource>,
 ) {
     let _ = stream.set_nodelay(true);
+    if shared.is_proxy.get().is_some_and(|is_proxy| (is_proxy.0)(address.ip())) {
+        let header = Box::pin(crate::proxy_protocol::read_header(&mut stream));
+        let Ok(Ok(client)) = tokio::time::timeout(shared.settings.first_request, header).await else {
+            return tracing::debug!(peer = %address, "cannot read the PROXY protocol header");
+        };
+        address = client.unwrap_or(address);
+    }
     let Some(tls) = tls else {
         let peer = Peer { address: Some(address), certificate: None };
         return serve_connection(shared, stream, Arc::new(peer)).await;

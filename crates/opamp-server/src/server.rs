@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -50,6 +51,8 @@ impl<H: Handler> std::fmt::Debug for Server<H> {
     }
 }
 
+type IsProxy = Box<dyn Fn(IpAddr) -> bool + Send + Sync>;
+
 /// What the connections of a server share.
 pub(crate) struct Shared<H: Handler> {
     pub(crate) handler: H,
@@ -65,6 +68,7 @@ pub(crate) struct Shared<H: Handler> {
     pub(crate) codec: Codec,
     pub(crate) fallback: OnceLock<Fallback>,
     pub(crate) upload: OnceLock<Upload<H>>,
+    pub(crate) is_proxy: OnceLock<AssertUnwindSafe<IsProxy>>,
     sockets: Mutex<HashMap<usize, Weak<Outbox>>>,
     closing: watch::Sender<bool>,
 }
@@ -85,6 +89,7 @@ impl<H: Handler> Server<H> {
             codec: Codec::new(&settings),
             fallback: OnceLock::new(),
             upload: OnceLock::new(),
+            is_proxy: OnceLock::new(),
             sockets: Mutex::default(),
             closing: watch::Sender::new(false),
             settings,
@@ -127,6 +132,12 @@ impl<H: Handler> Server<H> {
             limit,
             accept: AssertUnwindSafe(Box::new(accept)),
         });
+    }
+
+    /// Lets [`Self::serve`] take the client's address from a PROXY protocol header, if `is_proxy` trusts the peer that
+    /// sends it. Only the first call has an effect.
+    pub fn set_trusted_proxies(&self, is_proxy: impl Fn(IpAddr) -> bool + Send + Sync + 'static) {
+        self.shared.is_proxy.get_or_init(|| AssertUnwindSafe(Box::new(is_proxy)));
     }
 
     pub(crate) const fn of(shared: Arc<Shared<H>>) -> Self {

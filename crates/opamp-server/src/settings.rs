@@ -18,6 +18,7 @@ pub struct Settings {
     /// How many agents one connection may carry (UID-13).
     pub max_agents_per_connection: usize,
     /// After how much silence a WebSocket is pinged; spread by a tenth either way. Traffic is as good as a pong.
+    /// Keep it well below 60 s, the usual idle timeout of load balancers.
     pub ping_after: Duration,
     /// How many pings may go unanswered, each for as long as `ping_after`.
     pub missed_pings: u32,
@@ -47,8 +48,8 @@ impl Default for Settings {
             max_message: MessageLimit::default(),
             max_in_flight: 256 * 1024 * 1024,
             max_agents_per_connection: 10_000,
-            ping_after: Duration::from_secs(60),
-            missed_pings: 2,
+            ping_after: Duration::from_secs(40),
+            missed_pings: 3,
             write_timeout: Duration::from_secs(30),
             keep_alive: Duration::from_secs(180),
             first_request: Duration::from_secs(15),

@@ -35,6 +35,8 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(webhooks::routes::router())
 }
 
+pub use audit::expire as expire_audit;
+
 /// Starts the background tasks of every server. They end when the server stops.
 pub fn start(context: &Context) {
     context.spawn(events::task::run(context.hub.clone()));

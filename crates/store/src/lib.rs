@@ -32,6 +32,7 @@ mod queue;
 mod reader;
 mod rejections;
 mod restarts;
+mod retention;
 pub mod secrets;
 pub mod sessions;
 mod sql;

@@ -60,3 +60,39 @@ async fn forwarded_headers_of_a_trusted_proxy_are_believed() {
     assert!(cookie(&world).await.contains("; Secure"));
     world.stop().await;
 }
+
+async fn through_load_balancer(address: std::net::SocketAddr) -> Connection {
+    let mut connection = Connection::to(address).await;
+    connection.write(b"PROXY TCP4 198.51.100.4 127.0.0.1 7 80\r\n").await;
+    connection
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_proxy_protocol_names_the_client_on_both_ports_only_from_a_trusted_proxy() {
+    let dir = tempfile::tempdir().unwrap();
+    let raw = RawConfig { trusted_proxies: vec!["127.0.0.0/8".to_owned()], ..settings(dir.path()) };
+    let world = World::with(raw).await;
+    // The client's own forwarded headers pass through such a proxy, and do not count.
+    let authorization = world.bearer();
+    let headers = [&[("authorization", authorization.as_str())], &FORWARDED[..]].concat();
+    through_load_balancer(world.opamp).await.exchange(&headers, &full(1)).await;
+    let admin = world.admin().await;
+    let agent = agent_when(&admin, 1, "the agent", |_| true).await;
+    assert_eq!(agent.summary.peer_address.unwrap(), "198.51.100.4:7");
+
+    let console = |world: &World| world.url().trim_start_matches("http://").parse().unwrap();
+    let body = json!({ "username": "admin", "password": world.first.admin_password }).to_string();
+    let headers = [("content-type", "application/json"), FORWARDED[0]];
+    let mut connection = through_load_balancer(console(&world)).await;
+    assert_eq!(connection.request("POST /api/v1/session", &headers, body.as_bytes()).await.status, 200);
+    let audit = admin.audit(&Default::default(), 50, None).await.unwrap();
+    assert!(audit.items.iter().any(|entry| entry.address.starts_with("198.51.100.4")), "{audit:?}");
+    world.stop().await;
+
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    for address in [world.opamp, console(&world)] {
+        assert_eq!(through_load_balancer(address).await.response().await.status, 400);
+    }
+    world.stop().await;
+}

@@ -7,7 +7,7 @@ use model::UnixMillis;
 use opamp_server::Server;
 use server_base::clock;
 use server_base::cluster::View;
-use store::{Store, StoreError};
+use store::{AuditEntry, Store, StoreError};
 
 use crate::opamp::{Endpoint, end_session};
 use crate::peers::Notice;
@@ -46,6 +46,13 @@ pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<
         let mut position = endpoint.cursor.0.lock().await;
         position.is_stale |= reload;
         let (now, read) = (clock::now(), endpoint.store.notices_after(Some(position.last)).await?);
+        if read.last < position.last {
+            tracing::error!(
+                "the database has lost committed changes, as after a failover to a replica that lagged; repeat recent \
+                 changes, above all revocations and the removal of users"
+            );
+            endpoint.store.record_action(AuditEntry::of_system(now, "database.rewind", "database")).await?;
+        }
         let foreign = read.items.iter().filter(|(origin, _)| *origin != endpoint.epoch.0);
         // Another version may send a notice that this one does not know.
         let notices: Vec<_> =

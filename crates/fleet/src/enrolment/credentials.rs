@@ -74,6 +74,23 @@ impl Credentials {
         credential.revoked_at.is_some() && !known.revoked.swap(true, Ordering::AcqRel)
     }
 
+    /// The tokens at this moment, each with whether it is revoked.
+    pub(super) fn snapshot(&self) -> HashMap<TokenHash, bool> {
+        self.by_hash.load().iter().map(|(hash, entry)| (*hash, entry.is_revoked())).collect()
+    }
+
+    /// Revokes and forgets a token that the store does not have. Returns its ID, which the store may give to another.
+    pub(super) fn remove(&self, hash: TokenHash) -> Option<CredentialId> {
+        let before = self.by_hash.rcu(|old| {
+            let mut new = HashMap::clone(old);
+            new.remove(&hash);
+            new
+        });
+        let entry = before.get(&hash)?;
+        entry.revoked.store(true, Ordering::Release);
+        Some(entry.id)
+    }
+
     /// Marks a token as revoked, at once.
     pub(crate) fn revoke(&self, id: CredentialId) {
         for entry in self.by_hash.load().values().filter(|entry| entry.id == id) {

@@ -229,3 +229,49 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     postgres.stop();
     fails(&place, &format!("{doctor} {shared}"), "FAILED    database");
 }
+
+#[test]
+fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again() {
+    let (postgres, place) = (Postgres::start(), Place::new());
+    succeeds(&place, "admin generate-key key");
+    let server = start(&place, &format!("--database-url {} --key-file key --insecure-http", postgres.url()));
+    let until = |query: &str| found(|| server.log(), || (postgres.psql(query) == "t").then_some(()));
+    let is_revoked = "SELECT bool_and(revoked_at IS NOT NULL) FROM credential WHERE id > 0";
+    // As another server would revoke it.
+    postgres.psql(
+        "BEGIN; UPDATE credential SET revoked_at = 1 WHERE id > 0; INSERT INTO notice VALUES (100, 0, '?'); COMMIT",
+    );
+    let bearer = format!("Bearer {}", server.ready.enrolment_token.as_ref().unwrap());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let status = || {
+        runtime.block_on(async {
+            Connection::to(server.opamp()).await.post(&[("authorization", &bearer)], b"").await.status
+        })
+    };
+    found(|| server.log(), || (status() == 401).then_some(()));
+
+    postgres.psql("BEGIN; UPDATE credential SET revoked_at = NULL WHERE id > 0; DELETE FROM notice; COMMIT");
+    until(is_revoked);
+    until("SELECT count(*) > 0 FROM audit WHERE action = 'database.rewind'");
+    assert_eq!(status(), 401);
+    stop(server);
+}
+
+#[test]
+fn old_audit_entries_are_deleted_only_with_a_retention_period() {
+    let (postgres, place) = (Postgres::start(), Place::new());
+    succeeds(&place, "admin generate-key key");
+    let flags = format!("--database-url {} --key-file key", postgres.url());
+    stop(start(&place, &flags));
+    postgres.psql(
+        "INSERT INTO audit (at, actor_kind, actor, address, action, object)
+         SELECT (extract(epoch FROM now()) - days * 86400) * 1000, 'system', 'muster', '', action, 'aged'
+         FROM generate_series(0, 4000) days, unnest(ARRAY['config.revise', 'user.create']) action",
+    );
+    let aged = || postgres.psql("SELECT count(*) FROM audit WHERE object = 'aged'");
+    stop(start(&place, &flags));
+    assert_eq!(aged(), "8002");
+    let server = start(&place, &format!("{flags} --audit-retention 30d"));
+    found(|| server.log(), || (aged() == "4031").then_some(()));
+    stop(server);
+}

@@ -73,6 +73,13 @@ mod tests {
         assert_eq!(look_at(Moment(7), Duration::ZERO), Moment(7));
     }
 
+    #[test]
+    fn by_default_the_first_ping_comes_after_a_heartbeat_and_well_before_a_minute() {
+        let interval = crate::Settings::default().ping_after;
+        assert!(interval * 9 / 10 > Duration::from_secs(33));
+        assert!(look_at(Moment(0) + interval * 11 / 10, interval) < Moment(50_000));
+    }
+
     fn liveness() -> Liveness {
         Liveness::new(Moment(0), Duration::from_secs(60), 2)
     }

@@ -131,7 +131,7 @@ impl World {
 
 /// Settings in which silence is noticed quickly.
 pub(crate) fn impatient() -> Settings {
-    Settings { ping_after: Duration::from_millis(200), ..Settings::default() }
+    Settings { ping_after: Duration::from_millis(200), missed_pings: 2, ..Settings::default() }
 }
 
 pub(crate) fn uid(number: u8) -> InstanceUid {

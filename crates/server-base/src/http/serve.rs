@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, header};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use opamp_server::Seldom;
+use opamp_server::{Seldom, proxy_protocol};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -23,14 +23,16 @@ use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
 
+use super::client_address::TrustedProxies;
 use crate::tasks::stopped;
 
-/// How long a handshake, and the headers of a request, may take.
+/// How long a handshake, and the headers of the first request, may take.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a connection lives after its last request began, streams of events aside. Longer than any answer takes to
-/// make, and enough to fetch it: without a bound, connections that ask for nothing or read nothing would take every
-/// place.
+/// How long an unused connection lives. Longer than any answer takes to make or fetch, and than a load balancer keeps
+/// an idle connection, which it could otherwise reuse just as we close it.
 const IDLE: Duration = Duration::from_secs(120);
+/// Room for a package signature in a query.
+const MAX_HEADERS: u32 = 80 << 10;
 /// Connections that can be open at once: people and scripts, not agents.
 const MAX_CONNECTIONS: usize = 2048;
 /// How long open requests may take to end at shutdown.
@@ -41,7 +43,7 @@ const OUT_OF_DESCRIPTORS: Duration = Duration::from_millis(100);
 /// The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Where a connection came from, as the socket says.
+/// Where a connection came from, as the socket or a trusted PROXY protocol header says.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerAddress(pub SocketAddr);
 
@@ -49,6 +51,7 @@ pub struct PeerAddress(pub SocketAddr);
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
+    proxies: TrustedProxies,
     router: Router,
     mut shutdown: watch::Receiver<bool>,
 ) {
@@ -77,7 +80,8 @@ pub async fn serve(
                 continue;
             }
         };
-        let connection = welcome(stream, peer, tls.clone(), router.clone(), shutdown.clone());
+        let is_proxy = proxies.trusts(peer.ip());
+        let connection = welcome(stream, peer, is_proxy, tls.clone(), router.clone(), shutdown.clone());
         tokio::spawn(async move {
             connection.await;
             drop(place);
@@ -88,19 +92,28 @@ pub async fn serve(
 }
 
 async fn welcome(
-    stream: TcpStream,
-    peer: SocketAddr,
+    mut stream: TcpStream,
+    mut peer: SocketAddr,
+    is_proxy: bool,
     tls: Option<Arc<ServerConfig>>,
     router: Router,
     shutdown: watch::Receiver<bool>,
 ) {
     let _ = stream.set_nodelay(true);
+    if is_proxy {
+        let Ok(Ok(client)) = tokio::time::timeout(PATIENCE, proxy_protocol::read_header(&mut stream)).await
+        else {
+            return tracing::debug!(%peer, "cannot read the PROXY protocol header");
+        };
+        peer = client.unwrap_or(peer);
+    }
+    let usage = || Arc::new(Usage::new(PATIENCE, IDLE));
     match tls {
-        None => connection(stream, peer, router, shutdown).await,
+        None => connection(stream, peer, router, usage(), shutdown).await,
         Some(config) => {
             let Some(stream) = expect_tls(stream).await else { return };
             match tokio::time::timeout(PATIENCE, TlsAcceptor::from(config).accept(stream)).await {
-                Ok(Ok(stream)) => connection(stream, peer, router, shutdown).await,
+                Ok(Ok(stream)) => connection(stream, peer, router, usage(), shutdown).await,
                 _ => tracing::debug!(%peer, "the TLS handshake failed"),
             }
         }
@@ -128,11 +141,15 @@ async fn expect_tls(mut stream: TcpStream) -> Option<TcpStream> {
     None
 }
 
-async fn connection<I>(io: I, peer: SocketAddr, router: Router, mut shutdown: watch::Receiver<bool>)
-where
+async fn connection<I>(
+    io: I,
+    peer: SocketAddr,
+    router: Router,
+    usage: Arc<Usage>,
+    mut shutdown: watch::Receiver<bool>,
+) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let usage = Arc::new(Usage::new(PATIENCE, IDLE));
     let noted = usage.clone();
     let service = router
         .map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
@@ -151,18 +168,23 @@ where
         })
         .map_response({
             let usage = usage.clone();
-            move |response: axum::response::Response| match is_stream(response.headers()) {
-                true => response.map(|body| Body::new(Streaming::new(body, usage.clone()))),
-                false => response,
+            move |response: axum::response::Response| {
+                usage.note();
+                match is_stream(response.headers()) {
+                    true => response.map(|body| Body::new(Streaming::new(body, usage.clone()))),
+                    false => response,
+                }
             }
         });
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    // This timeout also runs between requests.
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(usage.idle);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(100)
-        .keep_alive_interval(Duration::from_secs(60))
+        .max_header_list_size(MAX_HEADERS)
+        .keep_alive_interval(Duration::from_secs(40))
         .keep_alive_timeout(PATIENCE);
     let connection =
         builder.serve_connection_with_upgrades(TokioIo::new(io), TowerToHyperService::new(service));
@@ -200,7 +222,7 @@ impl Usage {
         Self { opened: Instant::now(), begun, streams, patience, idle }
     }
 
-    /// A request begins, or a stream ends.
+    /// A request begins or is answered, or a stream ends.
     fn note(&self) {
         let now = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.begun.store(now.max(1), Ordering::Relaxed);
@@ -271,6 +293,21 @@ mod tests {
         usage.note();
         usage.is_over().await;
         assert!(usage.opened.elapsed() >= SOON + LATER);
+    }
+
+    #[tokio::test]
+    async fn between_requests_a_connection_is_kept_for_longer_than_a_load_balancers_minute() {
+        let ((mut client, server), (_stop, shutdown)) = (tokio::io::duplex(4096), watch::channel(false));
+        let usage = Arc::new(Usage::new(SOON, IDLE));
+        assert!(usage.idle > Duration::from_secs(90));
+        usage.note();
+        tokio::spawn(connection(server, ([127, 0, 0, 1], 1).into(), Router::new(), usage, shutdown));
+        for _ in 0..2 {
+            client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+            let mut answer = [0; 4096];
+            assert!(client.read(&mut answer).await.unwrap() > 0 && answer.starts_with(b"HTTP/1.1 404"));
+            tokio::time::sleep(LATER).await;
+        }
     }
 
     #[tokio::test]
