@@ -52,8 +52,10 @@ impl Sources for Install {
 impl Install {
     /// Installs, enables and starts the unit. Returns what it did, one line each. Running it again is safe.
     pub fn run(&self) -> Result<Vec<String>, String> {
-        let config = self.config(&self.collector()?);
+        let collector = self.collector()?;
+        let config = self.config(&collector);
         self.check(&config)?;
+        check_components(&collector)?;
         let program = std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?;
         let account = if self.root.is_none() { Some(prepare_system()?) } else { None };
         let group = account.as_ref().map(|user| user.gid.as_raw());
@@ -174,6 +176,33 @@ storage:
     }
 }
 
+/// Refuses a Collector that lacks what the supervisor adds to each configuration. One that lists no components passes.
+fn check_components(collector: &Path) -> Result<(), String> {
+    let path = collector.display();
+    let output = Command::new(collector).arg("components").output();
+    let output = output.map_err(|error| format!("cannot run {path}: {error}"))?;
+    let missing = missing_components(&String::from_utf8_lossy(&output.stdout));
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{path} lacks {}; install otelcol-contrib, or name another Collector with --executable PATH",
+        missing.join(" and ")
+    ))
+}
+
+/// Reads the output of `otelcol components`.
+fn missing_components(listing: &str) -> Vec<String> {
+    let lacks = |(kind, name): &(&str, &str)| {
+        let section = listing.lines().skip_while(|line| !line.starts_with(&format!("{kind}s:"))).skip(1);
+        let mut entries = section.take_while(|line| line.starts_with([' ', '-']));
+        !entries.any(|line| line.trim_start_matches([' ', '-']).trim_start_matches("name: ") == *name)
+    };
+    let needed = [("extension", "opamp"), ("receiver", "nop"), ("exporter", "nop")].into_iter();
+    let missing = needed.filter(|_| listing.contains("buildinfo:")).filter(lacks);
+    missing.map(|(kind, name)| format!("the {name} {kind}")).collect()
+}
+
 /// Checks for root and systemd, and creates the user.
 fn prepare_system() -> Result<user::Account, String> {
     if !nix::unistd::Uid::effective().is_root() {
@@ -227,4 +256,19 @@ PrivateTmp=yes
 WantedBy=multi-user.target
 "
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_without_the_opamp_extension_is_named() {
+        let core = "buildinfo:\n    command: otelcol\nreceivers:\n    - name: nop\n      module: a\n\
+            exporters:\n    - name: debug\n    - name: nop\nextensions:\n    - name: zpages\n";
+        assert_eq!(missing_components(core), ["the opamp extension"]);
+        assert!(missing_components(&format!("{core}    - name: opamp\n")).is_empty());
+        assert_eq!(missing_components(&core.replacen("nop", "otlp", 1))[1], "the nop receiver");
+        assert!(missing_components("unknown command").is_empty());
+    }
 }
