@@ -12,7 +12,7 @@
   }
   const { existing, ondone, onclose }: Props = $props();
   const MAX_FILE_BYTES = 4 * 2 ** 30;
-  const MAX_SIGNATURE_BYTES = 4096;
+  const MAX_SIGNATURE_BYTES = 32 * 1024;
   const form = $state<Upload>(untrack(() => ({ name: existing?.name ?? '', type: existing?.type ?? 'top-level', version: '', platform: '' })));
   let file = $state.raw<File>();
   let signature = $state.raw<File>();
@@ -21,7 +21,7 @@
   $effect(() => () => cancel.abort());
   const why = $derived.by(() => {
     if (file && file.size > MAX_FILE_BYTES) return 'The file is larger than 4 GiB.';
-    return signature && signature.size > MAX_SIGNATURE_BYTES ? 'The signature is too large to be a .minisig file.' : null;
+    return signature && signature.size > MAX_SIGNATURE_BYTES ? 'The signature is too large: the limit is 32 KiB.' : null;
   });
 
   async function upload(): Promise<void> {
@@ -42,7 +42,7 @@
     <label>Version <input class="field" required placeholder="1.2.0" bind:value={form.version} /></label>
     <label>Platform <input class="field" placeholder="any, or such as linux/amd64" bind:value={form.platform} /></label>
     <label>File <input type="file" required onchange={(event) => (file = event.currentTarget.files?.[0])} /></label>
-    <label>Signature (minisign) <input type="file" accept=".minisig" onchange={(event) => (signature = event.currentTarget.files?.[0])} /></label>
+    <label>Signature (minisign) <input type="file" onchange={(event) => (signature = event.currentTarget.files?.[0])} /></label>
     <p class="muted">Agents that verify signatures reject unsigned packages. Uploading does not start a rollout.</p>
     {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
   </div>

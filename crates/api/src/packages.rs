@@ -7,8 +7,8 @@ use crate::states;
 
 /// The largest package file, in bytes.
 pub const MAX_PACKAGE_BYTES: u64 = 4 << 30;
-/// The largest signature, in bytes.
-pub const MAX_SIGNATURE_BYTES: usize = 4096;
+/// The largest signature, in bytes: room for a Sigstore bundle.
+pub const MAX_SIGNATURE_BYTES: usize = 32 << 10;
 
 /// Response of `GET /packages`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -277,3 +277,16 @@ async fn a_package_that_harms_its_agent_is_rolled_back_to_the_installed_version(
     assert_eq!(install(&mut agent).await, "1");
     until_state(operator, "/assignments/2", "rolled back").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signature_as_large_as_a_sigstore_bundle_reaches_the_agent() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path()).await;
+    let version = |bytes: usize| format!("1?type=addon&signature={}", "c2ln".repeat(bytes / 3));
+    assert_eq!(server.upload("a", &version(33_000), b"x").await, 400);
+    assert_eq!(server.upload("a", &version(9_000), b"x").await, 200);
+    assign(&server.operator, "package/a", 1, 100).await;
+    let package = offer(&mut Poller::new(&server.world, 1, "amd64", &BITS)).await.packages["a"].clone();
+    assert_eq!(package.file.unwrap().signature, b"sig".repeat(3_000));
+    server.world.stop().await;
+}

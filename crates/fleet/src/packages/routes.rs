@@ -77,7 +77,7 @@ async fn upload(
     let addon = parameters.parse("type", "top-level or addon", |text| {
         matches!(text, "top-level" | "addon").then_some(text == "addon")
     })?;
-    let signature = parameters.parse("signature", "at most 4096 bytes, in base64", |text| {
+    let signature = parameters.parse("signature", "at most 32 KiB, in base64", |text| {
         BASE64_STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= MAX_SIGNATURE_BYTES)
     })?;
     let upload = context.blobs.receive(request, MAX_PACKAGE_BYTES).await?;
