@@ -17,7 +17,7 @@ fn words<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeSet<String> {
 
 /// The keys of a table of marks in the console's source; each must be the word that its mark shows.
 fn table(source: &str, name: &str) -> BTreeSet<String> {
-    let start = source.find(&format!("const {name}: Record<string, Mark> = {{")).unwrap();
+    let start = source.find(&format!("const {name}: Record<")).unwrap();
     let body = &source[start..];
     let body = &body[..body.find("\n};").unwrap()];
     let mut keys = BTreeSet::new();
@@ -37,10 +37,7 @@ fn the_console_says_the_words_of_the_api() {
     let source = read("console/src/lib/states.ts");
     assert_eq!(table(&source, "CONFIG"), words(ConfigState::ALL.map(ConfigState::as_str)));
     assert_eq!(table(&source, "ASSIGNMENT"), words(AssignmentState::ALL.map(AssignmentState::as_str)));
-    // Approval is shown where it will be needed, and no agent waits for it yet.
-    let mut agent = table(&source, "AGENT");
-    agent.remove("pending approval");
-    assert_eq!(agent, words(ConnectionState::ALL.map(ConnectionState::as_str)));
+    assert_eq!(table(&source, "AGENT"), words(ConnectionState::ALL.map(ConnectionState::as_str)));
 }
 
 /// The words in backticks that the API's description gives a property.
