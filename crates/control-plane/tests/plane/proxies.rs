@@ -96,3 +96,20 @@ async fn the_proxy_protocol_names_the_client_on_both_ports_only_from_a_trusted_p
     }
     world.stop().await;
 }
+
+mod full {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_console_port_keeps_an_idle_connection_for_longer_than_a_minute() {
+        let dir = tempfile::tempdir().unwrap();
+        let world = World::start(dir.path()).await;
+        let mut connection = Connection::to(world.console).await;
+        assert_eq!(connection.request("GET /healthz", &[], b"").await.status, 200);
+        tokio::time::sleep(Duration::from_secs(65)).await;
+        assert_eq!(connection.request("GET /healthz", &[], b"").await.status, 200);
+        world.stop().await;
+    }
+}
