@@ -150,14 +150,15 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
 }
 
 fn token(args: &JoinArgs) -> Result<Secret, Failure> {
-    let mut text = String::new();
-    let read = match &args.token_file {
-        Some(file) => {
-            std::fs::File::open(file).and_then(|file| file.take(MAX_TOKEN).read_to_string(&mut text))
-        }
-        None => std::io::stdin().lock().take(MAX_TOKEN).read_to_string(&mut text),
+    let what = "the join token";
+    let read = |source: &mut dyn std::io::Read| super::files::secret_text(source.take(MAX_TOKEN), what);
+    let text = match &args.token_file {
+        Some(file) => std::fs::File::open(file)
+            .map_err(|error| super::files::unreadable(what, &error))
+            .and_then(|mut it| read(&mut it)),
+        None => read(&mut std::io::stdin()),
     };
-    read.map_err(|error| Failure::new(Kind::Usage, format!("cannot read the join token: {error}")))?;
+    let text = text.map_err(|it| Failure::usage(it.to_string()))?;
     if text.trim().is_empty() {
         return Err(Failure::usage("no join token provided"));
     }

@@ -42,6 +42,8 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
 }
 
 async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Result<(), Failure> {
+    let value = super::files::secret_text(value, "the secret")?;
+    let value = value.as_bytes();
     // `echo` and editors end a one-line value with a newline that would break an HTTP header.
     let line = value.strip_suffix(b"\r\n").or_else(|| value.strip_suffix(b"\n"));
     let value = line.filter(|line| !line.contains(&b'\n')).unwrap_or(value);

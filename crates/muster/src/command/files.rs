@@ -171,6 +171,11 @@ pub(super) fn standard_input() -> Result<String, Failure> {
     text(std::io::stdin().lock(), "standard input")
 }
 
+/// Reads a password, token or other secret text. A byte order mark is not part of it.
+pub(super) fn secret_text(source: impl Read, what: &str) -> Result<String, Failure> {
+    Ok(text(source, what)?.trim_start_matches('\u{feff}').to_owned())
+}
+
 pub(super) fn text(source: impl Read, what: &str) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);

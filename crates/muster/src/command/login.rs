@@ -143,8 +143,8 @@ fn ask_about(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
 pub(super) fn password(from_stdin: bool, user: &str) -> Result<String, Failure> {
     let failed = |error: io::Error| Failure::new(Kind::Usage, format!("cannot read the password: {error}"));
     if from_stdin {
-        let mut text = String::new();
-        io::stdin().take(4096).read_to_string(&mut text).map_err(failed)?;
+        let text = super::files::secret_text(io::stdin().take(4096), "the password")
+            .map_err(|it| Failure::usage(it.to_string()))?;
         return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
     }
     if !io::stdin().is_terminal() {

@@ -1,6 +1,6 @@
 //! `muster users` and `muster passwd`.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 
 use api::session::PasswordChange;
 use api::users::{Account, AccountChange, CreatedAccess, NewAccount, NewPassword};
@@ -157,9 +157,8 @@ fn asked() -> Result<PasswordChange, Failure> {
 
 /// So many lines from standard input.
 fn lines(count: usize) -> Result<Vec<String>, Failure> {
-    let mut text = String::new();
-    let read = io::stdin().read_to_string(&mut text);
-    read.map_err(|error| Failure::new(Kind::Usage, format!("cannot read the password: {error}")))?;
+    let text = super::files::secret_text(io::stdin(), "the password")
+        .map_err(|it| Failure::usage(it.to_string()))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     if lines.len() != count || lines.iter().any(String::is_empty) {
         let what = if count == 1 { "one line" } else { "two lines, the current and the new password," };

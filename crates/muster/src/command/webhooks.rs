@@ -27,7 +27,7 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
         }
         WebhooksVerb::Create { name, target, events, output, connection } => {
             let url = match target.as_str() {
-                "-" => std::io::read_to_string(std::io::stdin()).map_err(|error| Failure::of(&error))?,
+                "-" => super::files::secret_text(std::io::stdin(), "the URL")?,
                 _ => target,
             };
             let new = NewWebhook { name, url: url.trim().to_owned(), events };

@@ -12,7 +12,7 @@ fn no_token_and_no_password_is_ever_in_the_log() {
     let password = server.ready.admin_password.clone().unwrap();
     let token = server.ready.enrolment_token.clone().unwrap();
     let file = place.path("password");
-    std::fs::write(&file, &password).unwrap();
+    std::fs::write(&file, format!("\u{feff}{password}\r\n")).unwrap();
     for _ in 0..2 {
         let mut login = place.command(&["login", &server.ready.console, "--password-stdin"]);
         assert!(login.stdin(std::fs::File::open(&file).unwrap()).output().unwrap().status.success());
@@ -47,9 +47,13 @@ fn a_configuration_secret_is_managed_from_the_command_line_and_never_printed() {
     let apply = ["configs", "apply", "-f", "otel.yaml"];
     assert!(run(&place, &apply).2.contains("muster configs secrets set KEY"));
     let set = ["configs", "secrets", "set", "KEY", "--from-file", "value"];
-    for value in ["hunter2\n", "hunter2"] {
+    for value in ["hunter2\n", "hunter2", "\u{feff}hunter2\r\n"] {
         write(&place, "value", value);
-        assert_eq!(json(&place, &set)["version"], 1, "the final newline is not part of the value");
+        assert_eq!(
+            json(&place, &set)["version"],
+            1,
+            "a final newline or byte order mark is not part of the value"
+        );
     }
     good(&place, &apply);
     good(&place, &["assignments", "create", "otel", "--all", "--soak=0s", "--yes", "--wait"]);

@@ -192,7 +192,7 @@ impl MasterKey {
 }
 
 fn parse(text: &str) -> Option<MasterKey> {
-    let mut words = text.split_ascii_whitespace();
+    let mut words = text.trim_start_matches('\u{feff}').split_ascii_whitespace();
     let (format, id, digits) = (words.next()?, words.next()?, words.next()?);
     let mut bytes = [0; 32];
     hex::decode_to_slice(digits, &mut bytes).ok()?;
