@@ -56,9 +56,9 @@ pub(crate) struct Attending {
     /// Do not wait for the deployment to finish
     #[arg(long, overrides_with = "wait")]
     pub(crate) no_wait: bool,
-    /// Maximum time to wait (90s, 15m, 12h)
-    #[arg(long, value_name = "DURATION", default_value = "15m")]
-    pub(crate) timeout: String,
+    /// Maximum time to wait, including any builds (90s, 15m, 12h) [default: 15m after the builds]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) timeout: Option<String>,
 }
 
 /// `muster deploy`.

@@ -57,8 +57,13 @@ fn optional<T>(answer: Result<T, api::ClientError>) -> Result<Option<T>, api::Cl
 
 /// How long to wait for a deployment; `None`: not at all.
 fn limit(attending: &Attending) -> Result<Option<Duration>, Failure> {
-    let limit = super::rollout::duration("timeout", &attending.timeout)?;
+    let limit = timeout(attending)?.unwrap_or(Duration::from_mins(15));
     Ok((!attending.no_wait).then_some(limit))
+}
+
+/// The value of `--timeout`, if it was given.
+fn timeout(attending: &Attending) -> Result<Option<Duration>, Failure> {
+    attending.timeout.as_deref().map(|it| super::rollout::duration("timeout", it)).transpose()
 }
 
 /// The two names of `PROJECT/NAME`.

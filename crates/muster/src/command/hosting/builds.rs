@@ -1,5 +1,7 @@
 //! `muster builds`, and the builds of `muster deploy`.
 
+use std::time::Duration;
+
 use api::Client;
 use api::uploads::DeployRequest;
 
@@ -7,7 +9,7 @@ use super::tasks;
 use crate::cli::Global;
 use crate::cli::builds::{BuildsArgs, BuildsVerb};
 use crate::command::runtime;
-use crate::failure::Failure;
+use crate::failure::{Failure, Kind};
 use crate::output::{self, safe};
 
 /// Lists, shows, follows and cancels builds.
@@ -27,6 +29,7 @@ pub(super) async fn build_images(
     client: &Client,
     project: &str,
     request: &mut DeployRequest,
+    timeout: Option<Duration>,
 ) -> Result<(), Failure> {
     let builds = client.start_builds(project, request).await?.items;
     let hint = match builds.len() {
@@ -36,7 +39,14 @@ pub(super) async fn build_images(
     let followed = builds.iter().filter(|it| it.state != "succeeded").map(async |build| {
         let (service, host) = (safe(&build.service), safe(build.host.as_deref().unwrap_or_default()));
         output::note(&format!("building {service} on {host} ({})", build.id));
-        let ended = tasks::follow_as(client, &build.id, &format!("{service} | ")).await?;
+        let prefix = format!("{service} | ");
+        let followed = tasks::follow_as(client, &build.id, &prefix);
+        let ended =
+            tokio::time::timeout(timeout.unwrap_or(Duration::MAX), followed).await.map_err(|_| {
+                Failure::new(Kind::TimedOut, format!("the build of {service} has not finished")).hint(
+                    format!("Nothing was deployed. The build continues: muster builds show {}", build.id),
+                )
+            })??;
         tasks::require_success(&ended).map_err(|it| it.hint(hint))
     });
     futures_util::future::try_join_all(followed).await?;

@@ -6,7 +6,7 @@ use api::{Client, ClientError};
 use model::service::bind;
 
 use super::sources::{self, Sources, wrong};
-use super::{build_context, builds, deployments, limit, uploads};
+use super::{build_context, builds, deployments, limit, timeout, uploads};
 use crate::cli::{AdoptArgs, ComposeArgs, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
@@ -35,7 +35,7 @@ pub(crate) fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
 
 async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
     let format = args.output.format;
-    let limit = limit(&args.attending)?;
+    let (mut limit, timeout) = (limit(&args.attending)?, timeout(&args.attending)?);
     let client = client(&args.connection, global)?;
     let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
@@ -60,7 +60,9 @@ async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -
         uploads::send(&client, blobs).await?;
     }
     if deploy.build.is_some() && !is_unchanged {
-        builds::build_images(&client, &project, &mut deploy).await?;
+        let began = std::time::Instant::now();
+        builds::build_images(&client, &project, &mut deploy, timeout).await?;
+        limit = limit.map(|limit| timeout.map_or(limit, |it| it.saturating_sub(began.elapsed())));
     }
     if deploy.adopt.is_some() {
         output::note(&format!("After the adoption, deploy with: muster deploy --project {}", safe(&project)));
