@@ -1,6 +1,7 @@
 """Compose keys take effect on a real engine: container options, host access, networks and modes."""
 
 import json
+import shutil
 
 from grounds import ENGINES, OneHost, on_each_engine
 from muster import binary
@@ -169,3 +170,44 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
     equal(fetched(ground, "blog", "site", "db"), "v1", "after the network's creator is gone")
     plane.must("projects", "rm", "blog", "--volumes", "--yes")
     ground.host.run("docker", "volume", "inspect", "legacy", "media")
+
+
+@on_each_engine
+def test_init_services_complete_once_while_servers_return_and_compose_leaves_them_alone(world, engine):
+    ground = OneHost(world, engine)
+    plane, host = ground.plane, ground.host
+
+    def script(text):
+        return {**IDLE, "command": ["sh", "-c", text], "volumes": ["runs:/runs"]}
+
+    text = json.dumps({"volumes": {"runs": {}}, "services": {
+        "init": script("echo init >>/runs/log"),
+        "slow": script("until test -e /runs/go; do sleep 0.2; done; echo slow >>/runs/log"),
+        "server": script("trap 'exit 0' TERM; while :; do sleep 0.2; done"),
+        "killed": IDLE,
+        "web": {"image": "lab/web:v1"},
+    }})
+    plane.deployed("app", text)
+    ground.inside("app", "server", "touch", "/runs/go")
+    expected = {"init": "completed", "slow": "completed", "server": "running", "killed": "running", "web": "healthy"}
+
+    def settled():
+        states = {name: it["state"] for name, it in plane.services("app").items()}
+        return len(ground.ours("app")) == 3 and states == expected
+
+    wait_for("both jobs to complete", settled, 60)
+    equal([fetched(ground, "app", "server", name) for name in ("app-web-1", "web.app_default")], ["v1"] * 2, "names")
+    equal(ground.one("app", "web")["Config"]["Labels"]["com.docker.compose.service"], "web", "the service label")
+    before = ground.starts("app")
+    compose = ("env", "-C", "/", shutil.which("docker-compose"), "-p", "app", "-f", str(plane.files("app", text, None)))
+    host.run(*compose, "down", "--remove-orphans", "--volumes", env={"DOCKER_API_VERSION": "1.41"})
+    equal(ground.starts("app"), before, "the containers after docker compose down")
+
+    stopped = [ground.one("app", name)["Id"] for name in ("server", "killed")]
+    host.run("docker", "stop", *stopped)
+    wait_for("the stopped servers to return", settled, 60)
+    host.run("systemctl", "restart", "docker", seconds=120)
+    wait_for("the servers to return with the engine", settled, 90)
+    equal(sorted(ground.inside("app", "server", "cat", "/runs/log").split()), ["init", "slow"], "runs of the jobs")
+    wait_for("the restart policy of a running container",
+             lambda: {host.engine.inspect(it)["HostConfig"]["RestartPolicy"]["Name"] for it in stopped} == {"on-failure"}, 60)

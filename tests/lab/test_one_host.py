@@ -99,7 +99,8 @@ def test_state_1_state_2_one_host_runs_a_compose_file_with_health_secret_volume_
     check(projects.PASSWORD not in everything, "the secret shows nowhere in the engine")
     equal(worker["HostConfig"]["Memory"], 64 << 20, "limit of memory")
     equal(worker["HostConfig"]["PidsLimit"], 64, "limit of processes")
-    equal({c["HostConfig"]["RestartPolicy"]["Name"] for c in (web, worker, db)}, {"unless-stopped"}, "restart policy")
+    policies = [c["HostConfig"]["RestartPolicy"]["Name"] for c in (web, worker, db)]
+    equal(policies, ["unless-stopped", "on-failure", "unless-stopped"], "restart policies; only the worker can complete")
     for container in (web, worker, db):
         check(container["Config"]["Labels"].get("muster.host", "").startswith("hst_"), "the label of its host")
     # The volume outlives its container.

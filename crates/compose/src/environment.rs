@@ -76,7 +76,6 @@ pub(super) fn read(
             Some(value) => drop(own.insert(name, value)),
             // As in Compose: a name alone passes a variable on, and takes it away when there is none.
             None => {
-                problems.warn(&item, format!("the variable {name} is not set and is omitted"));
                 own.remove(&name);
                 unset.push(name);
             }

@@ -44,7 +44,7 @@ mod walk;
 mod whole;
 
 pub use build::{Build, Builder};
-pub use problem::{Problem, Severity};
+pub use problem::{Priority, Problem, Severity};
 pub use values::bytes as parse_size;
 
 /// The longest text of a file, in bytes.
@@ -129,7 +129,7 @@ pub struct Project {
     pub configs: Vec<Config>,
     /// Where its images are built and pushed.
     pub builder: Builder,
-    /// What somebody should look at.
+    /// What somebody should look at, the most serious first.
     pub warnings: Vec<Problem>,
 }
 

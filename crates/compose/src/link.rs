@@ -14,14 +14,18 @@ use super::{deploy, engine, mounts, networks};
 type Services = BTreeMap<String, Option<Read>>;
 
 /// Applies all of these keys. Unknown services and cycles are left for `check` to report.
-pub(super) fn services(services: &mut Services, known: &mut Known, problems: &mut Problems<'_>) {
-    namespaces(services, problems);
+pub(super) fn services(
+    project: &str,
+    services: &mut Services,
+    known: &mut Known,
+    problems: &mut Problems<'_>,
+) {
+    namespaces(project, services, problems);
     let mut pending = BTreeMap::new();
     let (mut joined, mut awaited, mut aliases) = (Vec::new(), Vec::new(), Vec::new());
     for read in services.values_mut().flatten() {
         joined.extend(read.spec.container.engine.joined_services().map(str::to_owned));
-        let completed = read.spec.depends_on.iter().filter(|it| it.condition == Condition::Completed);
-        awaited.extend(completed.map(|it| it.service.clone()));
+        awaited.extend(read.spec.depends_on.iter().cloned());
         aliases.extend(read.at.get("links").iter().flat_map(|links| links.texts(problems)));
         pending.insert(read.name.clone(), volume_sources(read, problems));
     }
@@ -29,10 +33,14 @@ pub(super) fn services(services: &mut Services, known: &mut Known, problems: &mu
         if joined.contains(&read.name) {
             (read.spec.update.order, read.explicit_order) = (Order::StopFirst, true);
         }
-        read.spec.one_shot |= awaited.contains(&read.name);
-        if read.spec.one_shot && read.spec.container.restart == Restart::Always {
-            read.spec.container.restart = Restart::Never;
-        }
+        let is_awaited =
+            |condition| awaited.iter().any(|it| it.service == read.name && it.condition == condition);
+        read.spec.one_shot |= is_awaited(Condition::Completed);
+        read.spec.container.restart = match read.spec.container.restart {
+            Restart::Always | Restart::UnlessCompleted if read.spec.one_shot => Restart::Never,
+            Restart::UnlessCompleted if is_awaited(Condition::Healthy) => Restart::Always,
+            other => other,
+        };
         let own = aliases.iter().filter_map(|link| link.strip_prefix(&read.name)?.strip_prefix(':'));
         networks::add_aliases(&read.name, own, &mut read.spec.container);
     }
@@ -47,10 +55,15 @@ pub(super) fn services(services: &mut Services, known: &mut Known, problems: &mu
 }
 
 /// Turns `container:NAME` into `service:NAME` where the container is the project's own, and starts that service first.
-fn namespaces(services: &mut Services, problems: &mut Problems<'_>) {
+fn namespaces(project: &str, services: &mut Services, problems: &mut Problems<'_>) {
     let mut by_container = BTreeMap::new();
     for read in services.values().flatten() {
-        let Some(at) = read.at.get("container_name").filter(|at| !at.is_off()) else { continue };
+        let Some(at) = read.at.get("container_name").filter(|at| !at.is_off()) else {
+            by_container
+                .entry(format!("container:{project}-{}-1", read.name))
+                .or_insert_with(|| read.name.clone());
+            continue;
+        };
         let mode = format!("container:{}", at.node.text().unwrap_or_default());
         if let Some(other) = by_container.insert(mode, read.name.clone()) {
             problems.warn(&at, format!("service {other} has the same container name; make it unique"));
@@ -85,7 +98,7 @@ fn volume_sources(read: &mut Read, problems: &mut Problems<'_>) -> Vec<(String, 
             continue;
         }
         let (name, mode) = text.split_once(':').unwrap_or((&text, "rw"));
-        problems.warn(
+        problems.warn_serious(
             &item,
             "volumes that only the image declares are not shared; list them under that service's volumes",
         );

@@ -47,7 +47,7 @@ impl Mounts {
             Ok(target) if target == "/" => problems.error(at, "cannot be mounted at the container root"),
             Ok(target) => {
                 if let Some((_, earlier)) = self.targets.insert(target, (mounted, at.clone())) {
-                    problems.warn(&earlier, "ignored: a later mount has the same target");
+                    problems.warn_serious(&earlier, "ignored: a later mount has the same target");
                 }
             }
             Err(reason) => problems.error(at, format!("the target {reason}")),
@@ -77,7 +77,7 @@ impl Mounts {
 /// `use_api_socket:`
 pub(super) fn api_socket(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     if at.boolean(problems) == Some(true) {
-        problems.warn(at, "mounts the Docker socket, but does not copy your registry credentials");
+        problems.warn_serious(at, "mounts the Docker socket, but does not copy your registry credentials");
         let path = "/var/run/docker.sock".to_owned();
         mounts.add(
             at,
@@ -274,7 +274,10 @@ fn host_path(
     match values::absolute_path(&path) {
         Ok(path) => {
             if path == "/" || path.ends_with("/docker.sock") || path == "/var/run" || path == "/run" {
-                problems.warn(item, format!("{} gives the container full access to the host", shown(&path)));
+                problems.warn_serious(
+                    item,
+                    format!("{} gives the container full access to the host", shown(&path)),
+                );
             }
             let mount = Mount::new(target, MountSource::HostPath { path, create }, read_only);
             mounts.add(item, Mount { propagation, ..mount }, problems);

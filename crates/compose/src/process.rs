@@ -60,7 +60,10 @@ pub(super) fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String
         .ok()?;
     if let Some(operator) = operator {
         let fix = "write [\"sh\", \"-c\", \"…\"] to use a shell";
-        problems.warn(at, format!("everything from {operator} on is dropped, as in Docker Compose; {fix}"));
+        problems.warn_serious(
+            at,
+            format!("everything from {operator} on is dropped, as in Docker Compose; {fix}"),
+        );
     }
     Some(words)
 }

@@ -295,8 +295,7 @@ impl Pass<'_, '_> {
         };
         for name in std::mem::take(&mut replacing.unset) {
             if self.reported.insert(name.clone()) {
-                let text = format!("the variable {name} is not set and becomes empty");
-                self.problems.warn_at(node.place, &self.path.join("."), text);
+                self.problems.warn_unset(node.place, &self.path.join("."), &name);
             }
         }
         // An empty variable is an empty text, where nothing at all would be null.

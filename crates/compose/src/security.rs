@@ -102,7 +102,7 @@ pub(super) fn capabilities(at: &At, is_given: bool, problems: &mut Problems<'_>)
             continue;
         }
         if is_given && DANGEROUS.contains(&name) && name != "MKNOD" {
-            problems.warn(&item, format!("with {name} the container can take over its host"));
+            problems.warn_serious(&item, format!("with {name} the container can take over its host"));
         }
         names.insert(name.to_owned());
     }

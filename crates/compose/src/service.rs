@@ -186,11 +186,12 @@ fn finished(
             Some((_, owner)) => {
                 problems.error(at, format!("conflicts with network_mode; publish the port on {owner}"))
             }
-            None => problems.warn(at, format!("published ports are ignored with network_mode: {mode}")),
+            None => {
+                problems.warn_serious(at, format!("published ports are ignored with network_mode: {mode}"))
+            }
         }
         ports.clear();
     }
-    draft.container.restart = draft.restart.unwrap_or_default();
     if let Some((health, at)) = draft.agent_health.take() {
         if draft.container.health.is_some() {
             problems.error(&at, "conflicts with healthcheck; keep one of them");
@@ -208,7 +209,9 @@ fn finished(
     if let (true, Some((2.., at))) = (draft.is_singleton, &draft.replicas) {
         problems.error(at, "a singleton has one replica");
     }
-    check_order(at, &draft, problems);
+    if draft.is_singleton && draft.order == Some(Order::StartFirst) {
+        problems.error(at, "a singleton cannot be updated start_first, since two would run");
+    }
     // Without an explicit order, `check` sets the default once all mounts are known.
     let (order, explicit_order) = (draft.order.unwrap_or(Order::StartFirst), draft.order.is_some());
 
@@ -219,7 +222,7 @@ fn finished(
         container: draft.container,
         scale,
         placement: draft.placement,
-        update: Update { order, deadline_ms: draft.deadline_ms },
+        update: Update { order, deadline_ms: draft.deadline_ms, replaces_running: false },
         ports: published,
         domains: Vec::new(),
         depends_on: draft.depends_on,
@@ -231,6 +234,9 @@ fn finished(
         jobs: super::jobs::read(at, problems),
     };
     spec.domains = super::domains::read(at, &spec, problems);
+    let is_server = !(spec.ports.is_empty() && spec.domains.is_empty());
+    let default = if is_server { Restart::Always } else { Restart::UnlessCompleted };
+    spec.container.restart = draft.restart.unwrap_or(default);
     Read {
         name: name.to_owned(),
         at: at.clone(),
@@ -240,23 +246,6 @@ fn finished(
         explicit_order,
         allow_host_paths: false,
     }
-}
-
-/// Refuses an order that would run two of a singleton, and says when the default order means downtime.
-fn check_order(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
-    // Whether a relative bind mount holds data is known only after the upload.
-    let mut container = draft.container.clone();
-    container.mounts.retain(|mount| mount.bind_subpath().is_none());
-    let why = match draft.order {
-        Some(Order::StartFirst) if draft.is_singleton => {
-            return problems.error(at, "a singleton cannot be updated start_first, since two would run");
-        }
-        None if draft.is_singleton => "it is a singleton",
-        None if container.has_volume() => "it has a volume",
-        _ => return,
-    };
-    let advice = "write x-muster: {update_order: stop_first} to silence this warning";
-    problems.warn(at, format!("updates stop the old replica first, since {why}; {advice}"));
 }
 
 /// A key that nothing reads: refused, harmless, an extension, or not known at all.

@@ -53,7 +53,7 @@ pub(super) fn project(
     for (name, at) in named(sections.configs.as_ref(), problems) {
         known.configs.insert(name.clone(), files::config(&name, &at, &context, problems));
     }
-    super::link::services(&mut services, &mut known, problems);
+    super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut known, problems);
     let mut project = check::project(name?, services, known, problems)?;
     project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
     for service in &mut project.services {

@@ -2,6 +2,7 @@
 //! call has a time limit, and every error keeps the engine's own words.
 
 mod apply;
+mod completion;
 mod connect;
 mod create;
 pub mod events;

@@ -42,6 +42,9 @@ pub struct ReplicaReport {
     /// Its address on its first network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip: Option<IpAddr>,
+    /// The other addresses that it has, or takes when it starts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_ips: Vec<IpAddr>,
     /// The image that it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_digest: Option<String>,
@@ -92,6 +95,7 @@ impl ReplicaReport {
             oom_killed: false,
             restarts: 0,
             ip: None,
+            other_ips: Vec::new(),
             image_digest: None,
             last_error: None,
             last_log_lines: Vec::new(),

@@ -74,7 +74,9 @@ async fn start(
                 DeployError::Input(format!("blob {blob} was not uploaded; upload it and try again")).into()
             );
         }
-        let host = services.builder(&project, wish.compose.builder.host.as_deref()).await?;
+        let host = services
+            .builder(&project, wish.compose.builder.host.as_deref(), needed.recipe.platform.as_deref())
+            .await?;
         let names = [project.as_str(), &needed.service, &needed.fingerprint];
         let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
         (task.host_id, task.details.timeout_ms) = (Some(host), TIMEOUT_MS);
@@ -95,9 +97,14 @@ async fn start(
 }
 
 impl Services {
-    /// Chooses the host that builds: the named one, else a labelled one. Among equals it takes one with the
-    /// architecture of the project's hosts, then the last builder for its cache, then the one with the most memory.
-    async fn builder(&self, project: &str, named: Option<&str>) -> Result<HostId, DeployError> {
+    /// Chooses the host that builds: the named one, else one that needs no emulation for the platform. Among equals it
+    /// takes a labelled one, then the last builder for its cache, then the one with the most memory.
+    async fn builder(
+        &self,
+        project: &str,
+        named: Option<&str>,
+        platform: Option<&str>,
+    ) -> Result<HostId, DeployError> {
         let filter = TaskFilter {
             kinds: vec![TaskKind::Build],
             project: Some(project.to_owned()),
@@ -105,8 +112,7 @@ impl Services {
         };
         let last =
             self.store.tasks(filter).await?.into_iter().find(Task::has_succeeded).and_then(|it| it.host_id);
-        let (hosts, world) = (self.store.hosts().await?, self.store.project(project).await?);
-        let home = hosts.iter().find(|host| world.as_ref().is_some_and(|it| it.hosts().contains(&host.id)));
+        let hosts = self.store.hosts().await?;
         let is_labelled = |host: &Host| host.labels.get(BUILDER_LABEL).is_some_and(|it| it == "true");
         let allowed = |host: &&Host| match named {
             Some(name) => host.name == name,
@@ -115,8 +121,8 @@ impl Services {
         let able =
             |host: &&Host| self.live.supports(&host.id, BUILDS) && !self.live.is_without_engine(&host.id);
         let best = hosts.iter().filter(allowed).filter(able).max_by_key(|host| {
-            let same_arch = home.is_none_or(|it| it.facts.arch == host.facts.arch);
-            (is_labelled(host), same_arch, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
+            let is_native = platform.is_none_or(|it| scheduler::platform::is_native(host, it));
+            (is_native, is_labelled(host), Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
         });
         best.map(|it| it.id.clone()).ok_or_else(|| {
             let which = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));

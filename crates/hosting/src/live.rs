@@ -253,6 +253,13 @@ impl LiveHosts {
         lock(&self.hosts).get(id).map_or(0, |entry| entry.known.unknown.len())
     }
 
+    /// The addresses of those replicas.
+    pub(crate) fn unknown_addresses(&self, id: &HostId) -> Vec<std::net::Ipv4Addr> {
+        let hosts = lock(&self.hosts);
+        let all = hosts.get(id).into_iter().flat_map(|entry| entry.known.unknown.values().flatten());
+        all.filter_map(|ip| if let std::net::IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
+    }
+
     /// The volumes that a host said it has beside those of its state; `None` until it says which.
     pub(crate) fn left_volumes(&self, id: &HostId) -> Option<Arc<[LeftVolume]>> {
         lock(&self.hosts).get(id)?.known.left_volumes.clone()

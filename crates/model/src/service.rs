@@ -321,6 +321,11 @@ pub fn is_name(text: &str) -> bool {
         && bytes.iter().all(|byte| plain(byte) || matches!(byte, b'_' | b'-'))
 }
 
+/// Whether a file starts with a UTF-8 or UTF-16 byte order mark.
+pub fn has_byte_order_mark(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

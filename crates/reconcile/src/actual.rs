@@ -225,6 +225,8 @@ pub struct Details {
     pub started_at: Option<String>,
     /// How it ended last.
     pub exit_code: Option<i64>,
+    /// Whether it exited with 0 by itself. Determined only for the restart policy `UnlessCompleted`.
+    pub completed: bool,
     /// Whether the kernel ended it for lack of memory.
     pub oom_killed: bool,
     /// What the engine says went wrong.

@@ -106,6 +106,12 @@ fn run(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, gro
         ContainerState::Created => start(planner, spec, container, grouped),
         ContainerState::Exited => match spec.restart.policy {
             RestartPolicy::UnlessStopped | RestartPolicy::Unknown => start(planner, spec, container, grouped),
+            RestartPolicy::UnlessCompleted => {
+                // Without details, exit code 0 may be a completion.
+                if container.details.as_ref().map_or(container.exit_code != Some(0), |it| !it.completed) {
+                    start(planner, spec, container, grouped);
+                }
+            }
             // It has ended, and that is how it should be: a finished job is reported, never run again (R40).
             RestartPolicy::OnFailure | RestartPolicy::No => {}
         },

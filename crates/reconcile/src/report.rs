@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, ReplicaSpec, Section};
+use host_proto::desired::{DesiredRun, ReplicaSpec, RestartPolicy, Section};
 use host_proto::id::ReplicaId;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use host_proto::{DesiredState, Moment};
@@ -119,6 +119,11 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
     let state = state_of(sight, container, health, spec);
     let details = container.details.clone().unwrap_or_default();
     let runs = container.state == ContainerState::Running;
+    // A server that is stopped exits with 0 too, and the control plane would take that for completion.
+    let hides_success = spec.is_some_and(|it| it.restart.policy == RestartPolicy::UnlessCompleted)
+        && state == ReplicaState::Exited
+        && !details.completed;
+    let ip = address(container, spec);
     ReplicaReport {
         replica_id: container.replica_id.clone(),
         service_id: container.service_id.clone(),
@@ -128,10 +133,11 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         state,
         health: if runs { health } else { HealthState::None },
         started_at: details.started_at,
-        exit_code: details.exit_code.or(container.exit_code),
+        exit_code: details.exit_code.or(container.exit_code).filter(|code| *code != 0 || !hides_success),
         oom_killed: details.oom_killed,
         restarts: details.restarts,
-        ip: address(container, spec),
+        ip,
+        other_ips: other_addresses(container, spec, ip),
         image_digest: spec
             .and_then(|spec| spec.image.digest.clone())
             .or_else(|| Some(container.image.clone())),
@@ -266,4 +272,12 @@ fn address(container: &Container, spec: Option<&ReplicaSpec>) -> Option<IpAddr> 
     let seen: BTreeSet<IpAddr> = container.networks.values().flatten().map(|ip| IpAddr::V4(*ip)).collect();
     let first = spec.and_then(|spec| spec.networks.first()).map(|attachment| IpAddr::V4(attachment.ip));
     first.filter(|ip| seen.contains(ip)).or_else(|| seen.first().copied())
+}
+
+/// A stopped container has no address, but takes those of its specification when it starts again.
+fn other_addresses(container: &Container, spec: Option<&ReplicaSpec>, first: Option<IpAddr>) -> Vec<IpAddr> {
+    let assigned = spec.iter().flat_map(|it| &it.networks).map(|it| it.ip);
+    let all: BTreeSet<IpAddr> =
+        container.networks.values().flatten().copied().chain(assigned).map(IpAddr::V4).collect();
+    all.into_iter().filter(|it| Some(*it) != first).collect()
 }

@@ -5,7 +5,7 @@ mod world;
 
 use std::time::Duration;
 
-use host_proto::desired::DesiredRun;
+use host_proto::desired::{DesiredRun, RestartPolicy};
 use host_proto::report::{HealthState, ItemState, ReplicaReport, ReplicaState};
 use reconcile::report::{CrashWatch, Sight, reports};
 use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, TroubleKind};
@@ -186,4 +186,32 @@ fn state_10_a_step_begins_when_what_it_needs_is_done_and_is_skipped_when_that_fa
     assert_eq!(run.next(Phase::Replicas, |_| true), None);
     run.end(&replica.item, true);
     assert!(Phase::ALL.into_iter().all(|phase| run.is_over(phase)), "the one whose image failed is skipped");
+}
+
+#[test]
+fn exit_code_0_is_reported_and_final_only_for_a_container_that_completed() {
+    let mut world = World::settled(state(1));
+    world.spec(1).restart.policy = RestartPolicy::UnlessCompleted;
+    for (code, completed, reported, is_started) in [
+        (0, Some(true), Some(0), false),
+        (0, Some(false), None, true),
+        (0, None, None, false),
+        (143, Some(false), Some(143), true),
+        (143, None, Some(143), true),
+    ] {
+        let container = world.container("rep_1");
+        (container.state, container.exit_code) = (ContainerState::Exited, Some(code));
+        container.details = completed.map(|completed| Details { completed, ..Details::default() });
+        let found = (told(&world, &CrashWatch::default())[0].exit_code, !world.plan().is_idle());
+        assert_eq!(found, (reported, is_started), "{code} {completed:?}");
+    }
+}
+
+#[test]
+fn a_stopped_container_reports_the_address_that_it_will_take() {
+    let mut world = World::settled(state(1));
+    assert!(told(&world, &CrashWatch::default())[0].other_ips.is_empty());
+    world.container("rep_1").networks.values_mut().for_each(|ip| *ip = None);
+    let assigned = std::net::IpAddr::V4(world.spec(1).networks[0].ip);
+    assert_eq!(told(&world, &CrashWatch::default())[0].other_ips, [assigned]);
 }

@@ -34,6 +34,8 @@ pub struct Blocks {
     pub refused: Vec<Subnet>,
     /// Networks of other projects on it, by the name under which they can be joined.
     pub shared: BTreeMap<String, Subnet>,
+    /// How many addresses a plan has set aside for the services before this one, by network name.
+    pub planned: BTreeMap<String, usize>,
     /// Those of all hosts.
     pub fleet: Arc<FleetSubnets>,
 }
@@ -100,6 +102,7 @@ impl Blocks {
             taken: Arc::default(),
             refused: Vec::new(),
             shared: BTreeMap::new(),
+            planned: BTreeMap::new(),
             fleet: Arc::default(),
         }
     }

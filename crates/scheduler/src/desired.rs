@@ -80,6 +80,9 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     for project in world.projects {
         add_project(world, project, &mut state, &mut removals);
     }
+    for spec in &mut state.replicas {
+        replicas::join_other_projects(world.projects, world.host, spec);
+    }
     shared_networks::merge(world.projects, &mut state);
     // A volume that another project uses is given up, not deleted.
     let kept: BTreeSet<String> = state

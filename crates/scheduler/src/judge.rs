@@ -61,6 +61,10 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
         _ => deadline,
     };
     match report.state {
+        ReplicaState::Exited if replica.is_completed(release) && release.spec.update.replaces_running => {
+            let why = "it exited with code 0, but the previous release kept running; set restart: \"no\" if it is meant to run once";
+            Verdict::Failed(with_lines(why.to_owned(), report))
+        }
         ReplicaState::Exited if replica.is_completed(release) => Verdict::Ready,
         // A job often shares its image, and so its health check, with a server.
         ReplicaState::Running | ReplicaState::Starting | ReplicaState::Unhealthy if release.spec.one_shot => {

@@ -74,7 +74,9 @@ pub fn pin(world: &ProjectWorld, replica: &Replica, host: &Host) -> Option<Pin> 
 
 /// Whether maintenance stops a replica. One with another restart policy would never start again.
 pub fn is_stoppable(world: &ProjectWorld, replica: &Replica) -> bool {
-    world.release_of(replica).is_some_and(|it| it.spec.container.restart == Restart::Always)
+    world
+        .release_of(replica)
+        .is_some_and(|it| matches!(it.spec.container.restart, Restart::Always | Restart::UnlessCompleted))
 }
 
 /// Whether it is a replica's turn to stop for maintenance: nothing on its host that depends on it still runs.

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use host_proto::id::HostId;
-use model::hosting::{FileKind, HostMode, ProjectWorld, Release, Service};
-use model::service::{MountSource, Scale, VolumeOrigin, bind};
+use model::hosting::{FileKind, Host, HostMode, ProjectWorld, Release, Service};
+use model::service::{MountSource, Placement, Scale, VolumeOrigin, bind};
 use model::{Attributes, Selector};
 
 use crate::blocks::place_of;
 use crate::left;
 use crate::mobility::has_old_agent;
+use crate::platform;
+use crate::room::{Room, room};
 use crate::spread;
 use crate::world::{HostView, Presence};
 
@@ -80,6 +82,18 @@ pub enum Refusal {
         /// The cause and the fix.
         why: String,
     },
+    /// A network of the service has no address left there.
+    NetworkFull {
+        /// Which network.
+        network: String,
+        /// How many containers it holds.
+        capacity: usize,
+    },
+    /// Its CPU cannot run the image.
+    Platform {
+        /// The image's platform.
+        needed: String,
+    },
     /// No engine answers there.
     NoEngine,
     /// A network of the service has no addresses there, and there are none left.
@@ -121,6 +135,15 @@ impl fmt::Display for Refusal {
             Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
             Self::PeerElsewhere { service } => write!(f, "does not run {service}, whose namespace it joins"),
             Self::Network { network, why } => write!(f, "cannot provide network {network}: {why}"),
+            Self::NetworkFull { network, capacity } => write!(
+                f,
+                "has room for only {capacity} containers on network {network}, including one during a start-first update \
+                 (use fewer replicas, more hosts, or a new network with a larger ipam subnet)"
+            ),
+            Self::Platform { needed } => write!(
+                f,
+                "does not run {needed} images (to use emulation, name the host in x-muster.placement.host)"
+            ),
             Self::NoEngine => f.write_str("has no reachable container engine"),
         }
     }
@@ -181,7 +204,12 @@ pub fn place(
     let mut refusals = BTreeMap::new();
     let mut can = Vec::new();
     for view in hosts {
-        match refusal(world, service, release, view, (hosts, &lying)) {
+        let full = || {
+            let Room { network, capacity, free } = room(world, service, release, view)?;
+            let taken = coming.iter().filter(|it| **it == view.host.id).count();
+            (taken >= free).then_some(Refusal::NetworkFull { network, capacity })
+        };
+        match refusal(world, service, release, view, (hosts, &lying)).or_else(full) {
             Some(refusal) => drop(refusals.insert(view.host.name.clone(), refusal)),
             None => can.push(view),
         }
@@ -192,6 +220,10 @@ pub fn place(
         || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
     let at_home = home_hosts(world);
     let here = spread::counted(world, service, release, hosts, coming);
+    // An image from a registry may or may not exist for other platforms.
+    let proven = platform::proven(world, release, hosts);
+    let is_unproven =
+        |view: &HostView| proven.as_ref().is_some_and(|it| !platform::is_native(&view.host, it));
     let chosen = can.into_iter().min_by_key(|view| {
         let same =
             world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.stays()).count();
@@ -200,6 +232,7 @@ pub fn place(
             !(here.is_none() && crate::storage::has_host_paths(world, release, &view.host.id)),
             view.mesh_failed && (away || here.is_some()),
             here.as_ref().map(|it| it.rank(view)),
+            is_unproven(view),
             missing_networks(world, &release.spec.shared.networks, view),
             away,
             unfit_for_project(world, view),
@@ -210,7 +243,9 @@ pub fn place(
     });
     Placed {
         // What is spread goes to hosts that the project is not on yet.
-        at_home: here.is_none() && !anywhere && chosen.is_some_and(|view| at_home.contains(&view.host.id)),
+        at_home: here.is_none()
+            && !anywhere
+            && chosen.is_some_and(|view| at_home.contains(&view.host.id) && !is_unproven(view)),
         host: chosen.map(|view| view.host.id.clone()),
         soon: chosen.is_none() && refusals.values().any(|it| *it == Refusal::Awaited),
         refusals,
@@ -232,8 +267,10 @@ fn home_hosts(world: &ProjectWorld) -> std::collections::BTreeSet<&HostId> {
 
 /// How much a host lacks for the project's other services. Starting there would split the project over two hosts.
 fn unfit_for_project(world: &ProjectWorld, view: &HostView) -> (bool, usize) {
-    let unmet =
-        world.releases.values().any(|release| crate::requirements::unmet(world, release, view).is_some());
+    let unmet = world.releases.values().any(|release| {
+        crate::requirements::unmet(world, release, view).is_some()
+            || platform::missing(world, release, view, &[]).is_some()
+    });
     (unmet, missing_networks(world, &world.project.networks, view))
 }
 
@@ -254,9 +291,13 @@ fn missing_networks(
 
 /// Whether the host name and the selector of a release allow a host.
 pub fn matches_placement(release: &Release, view: &HostView) -> bool {
-    let placement = &release.spec.placement;
-    placement.host.as_ref().is_none_or(|name| *name == view.host.name)
-        && placement.selector.as_ref().is_none_or(|text| selects(text, view))
+    admits(&release.spec.placement, &view.host)
+}
+
+/// Whether a placement's host name and selector allow a host.
+pub fn admits(placement: &Placement, host: &Host) -> bool {
+    placement.host.as_ref().is_none_or(|name| *name == host.name)
+        && placement.selector.as_ref().is_none_or(|text| selects(text, host))
 }
 
 /// Whether a host can take a replica of a release now.
@@ -313,13 +354,16 @@ fn refusal(
     if has_old_agent(host) && is_relocating(world, service, others.0) {
         return Some(Refusal::AgentOutdated);
     }
-    if let Some(selector) = placement.selector.as_ref().filter(|text| !selects(text, view)) {
+    if let Some(selector) = placement.selector.as_ref().filter(|text| !selects(text, host)) {
         return Some(Refusal::Labels { selector: selector.clone() });
     }
     if let Some(asked) = placement.reserve.memory_bytes.filter(|asked| *asked > host.facts.memory_bytes) {
         return Some(Refusal::Memory { asked, has: host.facts.memory_bytes });
     }
     crate::requirements::unmet(world, release, view)
+        .or_else(|| {
+            platform::missing(world, release, view, others.0).map(|needed| Refusal::Platform { needed })
+        })
         .or_else(|| mounts(world, service, release, view, others))
         .or_else(|| ports(world, service, release, view))
         .or_else(|| networks(world, release, view))
@@ -332,9 +376,9 @@ fn networks(world: &ProjectWorld, release: &Release, view: &HostView) -> Option<
     full.then(|| Refusal::NoBlock { network: first.name.clone(), why: view.blocks.why_none() })
 }
 
-fn selects(text: &str, view: &HostView) -> bool {
+fn selects(text: &str, host: &Host) -> bool {
     Selector::parse(text)
-        .is_ok_and(|selector| selector.matches_labelled(&Attributes::default(), &view.host.labels))
+        .is_ok_and(|selector| selector.matches_labelled(&Attributes::default(), &host.labels))
 }
 
 /// All hosts, and on which of them volumes lie that have no place.

@@ -12,7 +12,7 @@ use crate::desired::bytes_of;
 pub const MOST: usize = MAX_MESSAGE - MAX_MESSAGE / 8;
 
 /// For names, ports and the words around them.
-const BESIDE: usize = 512;
+const BESIDE: usize = 1024;
 
 /// About how many bytes one replica of a release takes in the state of a host.
 pub fn replica_bytes(project: &ProjectWorld, service: &Service, release: &Release, host: &Host) -> usize {

@@ -5,6 +5,7 @@
 mod advance;
 mod relocate;
 mod settle;
+mod stall;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -161,6 +162,7 @@ pub fn step(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Step {
         look.advance(&mut step, &mut failed);
     }
     settle::deployment(world, hosts, &failed, now, &mut step);
+    step.end_if_stalled(world, hosts, now);
     step.changes.splice(0..0, observations(world));
     step.changes.extend(adoption::end(world, hosts));
     step

@@ -148,7 +148,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         container: ContainerSpec::new(image),
         scale: Scale::Replicas { count },
         placement: Placement { spread, ..Placement::default() },
-        update: Update { order: Order::StartFirst, deadline_ms: None },
+        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: Shared {
@@ -410,4 +410,52 @@ proptest! {
         prop_assert_eq!(counts.values().sum::<u32>(), count);
         prop_assert!(counts.values().max().unwrap() - counts.values().min().unwrap() <= 1, "{:?}", counts);
     }
+}
+
+/// One amd64 host and two arm64 hosts.
+fn mixed(change: impl Fn(&mut ServiceSpec)) -> Fleet {
+    let mut fleet = Fleet::new(None, 1, vec![host(1, None), host(2, None), host(3, None)]);
+    for (view, arch) in fleet.hosts.iter_mut().zip(["x86_64", "aarch64", "aarch64"]) {
+        view.host.facts.arch = arch.to_owned();
+    }
+    fleet.world.releases.values_mut().for_each(|it| change(&mut it.spec));
+    fleet
+}
+
+#[test]
+fn a_replica_goes_only_to_a_host_of_its_platform_unless_it_names_the_host() {
+    let of = |platform: &'static str, host: Option<&'static str>| {
+        mixed(|spec| {
+            spec.container.engine.platform = Some(platform.to_owned());
+            spec.placement.host = host.map(str::to_owned);
+        })
+    };
+    assert_eq!(of("linux/arm64/v8", None).added(), ["h2"]);
+    assert_eq!(of("linux/386", None).added(), ["h1"]);
+    assert_eq!(of("linux/arm64", Some("h1")).added(), ["h1"]);
+    let fleet = of("linux/s390x", None);
+    let why = place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts, &[]).why_not();
+    assert!(why.contains("h1 does not run linux/s390x images"), "{why}");
+}
+
+#[test]
+fn failover_prefers_the_platform_that_an_image_ran_on_and_requires_it_for_a_built_one() {
+    for (image, last_resort) in [("web:1", vec!["h1"]), ("muster.internal/shop/web:1", vec![])] {
+        let mut fleet = mixed(|spec| spec.container.image = image.parse().unwrap());
+        fleet
+            .hosts
+            .iter_mut()
+            .for_each(|it| it.host.facts.docker.as_mut().unwrap().host_access = Some(false));
+        fleet.serves(1, &fleet.release().id.clone(), 1);
+        (fleet.hosts[1].presence, fleet.hosts[1].failed_over) = (Presence::Gone, true);
+        assert_eq!(fleet.added(), ["h3"], "{image}");
+        fleet.hosts[2].presence = Presence::Gone;
+        assert_eq!(fleet.added(), last_resort, "{image}");
+    }
+}
+
+#[test]
+fn replicas_that_do_not_fit_into_a_subnet_go_to_the_next_host() {
+    let added = Fleet::new(None, 300, vec![host(1, None), host(2, None)]).added();
+    assert_eq!((added.iter().filter(|it| *it == "h1").count(), added.len()), (253, 300));
 }

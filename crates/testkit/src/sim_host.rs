@@ -96,6 +96,8 @@ pub enum Fate {
     Slow,
     /// Its image is asked for, and the registry does not answer.
     NoRegistry,
+    /// It exits with 0.
+    Completes,
 }
 
 /// What a host was told and what it has.
@@ -406,6 +408,7 @@ fn report(spec: &ReplicaSpec, fate: Option<Fate>) -> ReplicaReport {
             let error = Some("the registry does not answer".to_owned());
             (ReplicaState::Creating, HealthState::None, error)
         }
+        Some(Fate::Completes) => (ReplicaState::Exited, HealthState::None, None),
         Some(Fate::Slow) => (ReplicaState::Starting, HealthState::None, None),
         None if checked => (ReplicaState::Running, HealthState::Healthy, None),
         None => (ReplicaState::Running, HealthState::None, None),
@@ -415,6 +418,7 @@ fn report(spec: &ReplicaSpec, fate: Option<Fate>) -> ReplicaReport {
         container_id: Some("c0ffee".to_owned()),
         health,
         last_error: error,
+        exit_code: (fate == Some(Fate::Completes)).then_some(0),
         ..ReplicaReport::of(ids, &spec.spec_hash, state)
     }
 }

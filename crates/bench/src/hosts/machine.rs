@@ -105,6 +105,7 @@ pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
         oom_killed: false,
         restarts: 0,
         ip: spec.networks.first().map(|network| network.ip.into()),
+        other_ips: Vec::new(),
         image_digest: None,
         last_error: None,
         last_log_lines: Vec::new(),

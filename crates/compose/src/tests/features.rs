@@ -19,6 +19,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
     assert_eq!(project.warnings, []);
     let service = one(project);
     let mut container = ContainerSpec::new("nginx".parse().unwrap());
+    container.restart = Restart::UnlessCompleted;
     container.networks.push(Attachment {
         ipv4_address: None,
         network: "default".to_owned(),
@@ -29,7 +30,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         container,
         scale: Scale::Replicas { count: 1 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None },
+        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
         domains: Vec::new(),
@@ -88,7 +89,7 @@ fn a_name_alone_passes_a_variable_on() {
     let given = Given::env(&[("A", "outer"), ("B", "")]);
     for lines in ["environment: [A, B, C]", "environment:\n  A:\n  B:\n  C:"] {
         let project = given.parse(&[&web(lines)]).unwrap();
-        assert_eq!(project.warnings[0].text, "the variable C is not set and is omitted");
+        assert_eq!(project.warnings, [], "Docker Compose is silent too");
         assert_eq!(one(project).spec.container.env, map(&[("A", "outer"), ("B", "")]));
     }
 }
@@ -284,7 +285,9 @@ fn the_older_keys_limit_too() {
 #[test]
 fn restarts_have_four_policies() {
     let restart = |lines: &str| container(lines).restart;
-    assert_eq!(restart("tty: false"), Restart::Always);
+    assert_eq!(restart("tty: false"), Restart::UnlessCompleted);
+    assert_eq!(restart("ports: ['80:80']"), Restart::Always);
+    assert_eq!(restart("x-muster: {domains: [{name: a.example.com, port: 80}]}"), Restart::Always);
     assert_eq!(restart("restart: always"), Restart::Always);
     assert_eq!(restart("restart: unless-stopped"), Restart::Always);
     assert_eq!(restart("restart: no"), Restart::Never);
@@ -330,15 +333,18 @@ fn dependencies_are_lists_or_maps() {
 }
 
 #[test]
-fn singletons_and_volumes_stop_first_and_say_so() {
+fn singletons_and_volumes_stop_first_without_a_warning() {
     let order = |lines: &str| service(lines).spec.update.order;
     assert_eq!(order("tty: false"), Order::StartFirst);
     assert_eq!(order("volumes: [\"data:/d\"]"), Order::StopFirst);
-    assert_eq!(warnings("volumes: [\"data:/d\"]").len(), 1);
+    assert_eq!(warnings("volumes: [\"data:/d\"]\nx-muster: {singleton: true}"), Vec::<String>::new());
     assert_eq!(order("x-muster: {singleton: true}"), Order::StopFirst);
     assert_eq!(service("x-muster: {singleton: true}").spec.scale, Scale::Singleton);
     let said = "volumes: [\"data:/d\"]\nx-muster: {update_order: start_first, deadline: 2m}";
-    assert_eq!(service(said).spec.update, Update { order: Order::StartFirst, deadline_ms: Some(120_000) });
+    assert_eq!(
+        service(said).spec.update,
+        Update { order: Order::StartFirst, deadline_ms: Some(120_000), replaces_running: false }
+    );
     assert_eq!(warnings(said), Vec::<String>::new());
     assert!(errors("x-muster: {singleton: true, update_order: start_first}")[0].contains("two would run"));
     assert!(errors("x-muster: {singleton: true}\nscale: 2")[0].contains("one replica"));

@@ -110,3 +110,26 @@ volumes: {old: {external: {name: legacy}}}";
         assert!(refused(&[&text.replace("172.20.0.5", address)]).contains("is not available"));
     }
 }
+
+#[test]
+fn a_service_that_must_become_healthy_cannot_complete() {
+    let [a, b] = pair("depends_on: {b: {condition: service_healthy}}", "");
+    assert_eq!((a.can_complete(), b.can_complete()), (true, false));
+}
+
+#[test]
+fn a_container_of_the_project_is_joined_by_the_name_that_compose_gives_it() {
+    let [a, _] = pair("network_mode: 'container:demo-b-1'", "");
+    assert_eq!(a.container.engine.network_mode(), Some("service:b"));
+}
+
+#[test]
+fn serious_warnings_come_first_however_many_others_there_are() {
+    let unset: Vec<_> = (0..120).map(|n| format!("'V{n}=${{U{n}}}'")).collect();
+    let relabelled: Vec<_> = (0..120).map(|n| format!("'data:/d{n}:z'")).collect();
+    let (unset, relabelled) = (unset.join(", "), relabelled.join(", "));
+    let said = warnings(&format!("environment: [{unset}]\nvolumes: [{relabelled}, '/run/docker.sock:/s']"));
+    assert!(said[0].contains("full access to the host"), "{said:?}");
+    assert!(said[1].contains("SELinux") && said[101].contains("U0 is not set"), "{said:?}");
+    assert_eq!(said[201..], ["40 more problems are not shown"]);
+}

@@ -220,9 +220,12 @@ async fn a_volume_that_binds_a_host_path_is_that_path_and_an_exited_service_is_n
     };
     says(&planned(request(&bound)).await["refusals"][0], "/srv/pg on h2 is in use by container shop-db-1");
     says(
-        &planned(adopt(&bound)).await["refusals"][0],
+        &planned(adopt(&bound.replace("depends_on", "restart: always, depends_on"))).await["refusals"][0],
         "shop-app-1 has exited, but Muster would keep restarting app",
     );
+    let init = planned(adopt(&bound)).await;
+    assert_eq!(init["refusals"], json!([]));
+    says(&init["destructive"][1], "shop-app-1 has exited; app runs again");
     let once = planned(adopt(&bound.replace("depends_on", "restart: 'no', depends_on"))).await;
     assert_eq!((&once["refusals"], once["destructive"].as_array().unwrap().len()), (&json!([]), 1), "{once}");
     world.stop().await;

@@ -11,6 +11,7 @@ mod audit;
 mod blocks;
 mod bridge;
 mod compose;
+mod compose_parity;
 mod config_secrets;
 mod configs;
 mod connections;

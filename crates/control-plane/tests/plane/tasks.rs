@@ -92,3 +92,37 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     assert!(status == StatusCode::CONFLICT && local.to_string().contains("was not uploaded"), "{local}");
     world.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_platform() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let mut hosts = Vec::new();
+    for (name, arch, platform) in [("h1", "x86_64", "linux/amd64"), ("h2", "aarch64", "linux/arm64")] {
+        let machine = Machine::named(name);
+        let facts = Some(host_proto::message::Facts { arch: arch.to_owned(), ..machine.facts() });
+        let features = ["builds", "jobs"].map(str::to_owned).to_vec();
+        let opening = Opening { features, facts, ..Opening::default() };
+        let token = api.join(&machine).await.host_token;
+        let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
+        while host.seen.lock().unwrap().states.is_empty() {
+            let frame = host.next().await.unwrap();
+            host.obey(frame).await;
+        }
+        hosts.push((name, platform, host));
+    }
+    let mut ids = Vec::new();
+    for (name, platform, host) in &mut hosts {
+        let text =
+            format!("services: {{web: {{build: '{GIT}', x-muster: {{placement: {{host: {name}}}}}}}}}");
+        // A build that the request names is reused only if its fingerprint matches.
+        let body = json!({"files": [{"name": "compose.yaml", "text": text}], "build": {"ids": ids}});
+        let (status, started) = api.call("POST", "/projects/shop/builds", Some(body)).await;
+        assert!(status.is_success() && started["items"][0]["host"] == *name, "{started}");
+        let build = next_build(host).await;
+        assert_eq!(build.recipe.platform.as_deref(), Some(*platform));
+        ids.push(build.id.to_string());
+    }
+    world.stop().await;
+}

@@ -119,7 +119,7 @@ impl Project {
         }
         let fits = |value: &&DnsValue| value.ip.is_ipv4() == (record.kind == RecordType::A);
         let values: Vec<_> = record.values.iter().filter(fits).cloned().collect();
-        for value in &values {
+        for value in values.iter().filter(|_| !record.forward_only) {
             // The name that says most: `web-1` has one address, `web` may have many.
             let rank = |(addresses, name): &(usize, String)| (*addresses, Reverse(name.len()));
             let this = (values.len(), name.clone());

@@ -28,7 +28,8 @@ impl Engine {
         let found = within(LIMIT, "inspect", call).await?;
         let runs = running(&found);
         let reference = found.config.as_ref().and_then(|it| it.image.clone()).unwrap_or_default();
-        let mut details = details(found);
+        let completed = self.track_completion(&container.id, &found).await?;
+        let mut details = Details { completed, ..details(found) };
         if failed(container, &details) {
             let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
             details.last_log_lines =
@@ -76,6 +77,7 @@ fn details(found: ContainerInspectResponse) -> Details {
     Details {
         started_at: state.started_at.filter(|time| !never(time)),
         exit_code: state.exit_code.filter(|_| !running),
+        completed: false,
         oom_killed: state.oom_killed.unwrap_or_default(),
         error: state.error.filter(|error| !error.is_empty()).or(check),
         restarts: found.restart_count.and_then(|count| u64::try_from(count).ok()).unwrap_or_default(),

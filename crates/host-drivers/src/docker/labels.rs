@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use host_proto::desired::{Network, ReplicaSpec, Volume};
+use host_proto::desired::{Network, ReplicaSpec, RestartPolicy, Volume};
 use host_proto::id::HostId;
 
 /// Whose it is: the host's identifier. An object is ours exactly when this label has our identifier.
@@ -28,6 +28,8 @@ pub const NUMBER: &str = "muster.number";
 pub const NAME: &str = "muster.name";
 /// What the container was made from.
 pub const SPEC_HASH: &str = "muster.spec_hash";
+/// Set on containers with the restart policy `UnlessCompleted`, which the engine does not have.
+pub const UNLESS_COMPLETED: &str = "muster.unless_completed";
 /// Which network.
 pub const NETWORK: &str = "muster.network";
 /// Which volume.
@@ -54,6 +56,9 @@ pub(crate) fn of_replica(host: &HostId, spec: &ReplicaSpec) -> HashMap<String, S
         (SPEC_HASH, spec.spec_hash.as_str()),
     ];
     labels.extend(owned(ours));
+    if spec.restart.policy == RestartPolicy::UnlessCompleted {
+        labels.extend(owned([(UNLESS_COMPLETED, "true")]));
+    }
     labels
 }
 

@@ -199,6 +199,9 @@ pub struct DnsRecord {
     /// In which order they are given.
     #[serde(default)]
     pub policy: DnsPolicy,
+    /// Whether reverse lookups ignore this name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forward_only: bool,
 }
 
 /// Which kind of record.

@@ -317,6 +317,8 @@ pub enum RestartPolicy {
     /// Always, also after a boot, until it is stopped on purpose (R38).
     #[default]
     UnlessStopped,
+    /// As `UnlessStopped`, until it exits with 0 by itself. Only that exit is reported with code 0.
+    UnlessCompleted,
     /// After a failure.
     OnFailure,
     /// Never.

@@ -94,6 +94,7 @@ impl Trim for ReplicaReport {
             oom_killed: _,
             restarts: _,
             ip: _,
+            other_ips,
             image_digest,
             last_error,
             last_log_lines,
@@ -116,6 +117,7 @@ impl Trim for ReplicaReport {
         maybe(image_digest, NAME);
         maybe(last_error, TEXT);
         maybe(held_reason, TEXT);
+        shorten(other_ips, PARTS);
         shorten(last_log_lines, LAST_LINES);
         last_log_lines.iter_mut().for_each(|text| line(text, TEXT));
     }

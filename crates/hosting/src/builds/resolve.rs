@@ -7,8 +7,9 @@ use api::uploads::DeployRequest;
 use compose::{Problem, Severity};
 use host_proto::desired::is_sha256;
 use host_proto::task::{BUILT_IN_REGISTRY, Recipe, Source, is_remote};
-use model::hosting::{Task, TaskKind};
-use model::service::{ImageRef, Pull};
+use model::hosting::{Host, HostMode, ProjectWorld, Task, TaskKind};
+use model::service::{ContainerSpec, ImageRef, Pull};
+use scheduler::{Presence, platform};
 use server_base::clock;
 use store::hosting::tasks::TaskFilter;
 
@@ -53,6 +54,10 @@ impl Services {
             inputs
         });
         let (mut all, mut images): (Vec<Needed>, _) = (Vec::new(), BTreeMap::new());
+        let (hosts, world) = match compose.services.iter().any(|it| it.build.is_some()) {
+            true => (self.store.hosts().await?, self.store.project(project).await?),
+            false => Default::default(),
+        };
         for service in &mut compose.services {
             let Some(build) = service.build.take() else { continue };
             let files = inputs.services.get(&service.name);
@@ -61,7 +66,10 @@ impl Services {
                 compose.warnings.push(pulled(service));
                 continue;
             }
-            let recipe = recipe(&service.name, &build, files)?;
+            let mut recipe = recipe(&service.name, &build, files)?;
+            let target =
+                self.target_platform(&hosts, world.as_ref(), service, compose.builder.host.as_deref());
+            let platform = target.map(|it| recipe.platform.get_or_insert(it).clone());
             let registry = compose.builder.registry.as_deref();
             let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
             let fingerprint = hex::encode(self.sealer.fingerprint("build", &text));
@@ -85,16 +93,45 @@ impl Services {
             let image: ImageRef =
                 image.parse().map_err(|error| DeployError::Input(format!("{}: {error}", service.name)))?;
             let container = &mut service.spec.container;
-            images.insert(container.image.to_string(), image.clone());
-            (container.image, container.pull) = (image, Pull::Missing);
+            images.insert(container.image.to_string(), (image.clone(), platform.clone()));
+            use_built(container, image, platform);
         }
         // Other services can name a built image, as they can under Compose.
         for container in compose.services.iter_mut().map(|it| &mut it.spec.container) {
-            if let Some(image) = images.get(&container.image.to_string()) {
-                (container.image, container.pull) = (image.clone(), Pull::Missing);
+            if let Some((image, platform)) = images.get(&container.image.to_string()).cloned() {
+                use_built(container, image, platform);
             }
         }
         Ok((wish, all))
+    }
+
+    /// The platform of the host that a service is most likely to run on. `None` if all hosts are amd64, so that the
+    /// fingerprints of builds without a platform stay valid there.
+    fn target_platform(
+        &self,
+        hosts: &[Host],
+        world: Option<&ProjectWorld>,
+        service: &compose::Service,
+        builder: Option<&str>,
+    ) -> Option<String> {
+        if hosts.iter().all(|it| platform::is_native(it, "linux/amd64")) {
+            return None;
+        }
+        let home = world.map(ProjectWorld::hosts).unwrap_or_default();
+        let own = world.and_then(|it| Some(it.replicas_of(&it.service(&service.name)?.id)));
+        let own: Vec<_> = own.into_iter().flatten().map(|it| &it.host_id).collect();
+        let allowed = hosts.iter().filter(|it| scheduler::place::admits(&service.spec.placement, it));
+        platform::of_host(allowed.max_by_key(|host| {
+            let available = host.mode == HostMode::Normal
+                && self.live.for_decisions(&host.id).presence == Presence::Online;
+            (
+                available,
+                own.contains(&&host.id),
+                home.contains(&host.id),
+                builder == Some(&host.name),
+                std::cmp::Reverse(&host.id),
+            )
+        })?)
     }
 
     /// The build to use: one that the request names, else the latest with the same inputs. What a URL leads to can
@@ -127,6 +164,11 @@ impl Services {
         };
         Ok(exists.then(|| task.clone()))
     }
+}
+
+fn use_built(container: &mut ContainerSpec, image: ImageRef, platform: Option<String>) {
+    (container.image, container.pull) = (image, Pull::Missing);
+    container.engine.platform = container.engine.platform.take().or(platform);
 }
 
 fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> Result<Recipe, DeployError> {
@@ -175,6 +217,7 @@ fn pulled(service: &compose::Service) -> Problem {
         column: 0,
         path: format!("services.{}.build", service.name),
         severity: Severity::Warning,
+        priority: compose::Priority::Normal,
         text: "ignored: the image is pulled, not built; to build it, pass --build or set pull_policy: build"
             .to_owned(),
     }

@@ -45,8 +45,8 @@ pub(crate) struct Known {
     pub(crate) inventory: Option<Arc<Option<Inventory>>>,
     /// Those that its engine refused since it connected.
     pub(crate) refused: Vec<Subnet>,
-    /// Replicas that it has a container of and that are not its own.
-    pub(crate) unknown: BTreeSet<ReplicaId>,
+    /// Replicas that it has a container of and that are not its own, with their addresses.
+    pub(crate) unknown: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
     pub(crate) metrics: Option<Metrics>,
     /// The engine; `None` while none answers.
     pub(crate) engine: Option<DockerFacts>,
@@ -177,7 +177,7 @@ impl Known {
             self.left_volumes = Some(left.as_slice().into());
             changed = true;
         }
-        self.unknown.retain(|it| !applied.removed.contains(it));
+        self.unknown.retain(|it, _| !applied.removed.contains(it));
         self.applied = Some(Mark::new(applied.epoch.clone(), applied.generation));
         self.outcome = Some(applied.result);
         changed
@@ -231,13 +231,16 @@ impl Known {
     ) -> bool {
         let before = self.unknown.len();
         let mut changed = false;
-        self.unknown.retain(|it| !own.contains_key(it));
+        self.unknown.retain(|it, _| !own.contains_key(it));
         for report in reports.filter(|it| !own.contains_key(&it.replica_id)) {
             let is_there = report.container_id.is_some() && report.state != ReplicaState::Removed;
             changed |= match is_there {
                 true if self.unknown.len() >= MAX_REPLICAS => false,
-                true => self.unknown.insert(report.replica_id.clone()),
-                false => self.unknown.remove(&report.replica_id),
+                true => {
+                    let addresses = report.ip.iter().chain(&report.other_ips).copied().collect();
+                    self.unknown.insert(report.replica_id.clone(), addresses).is_none()
+                }
+                false => self.unknown.remove(&report.replica_id).is_some(),
             };
         }
         changed || self.unknown.len() != before

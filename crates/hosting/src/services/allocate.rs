@@ -168,16 +168,21 @@ impl Services {
             true => self.store.projects_on(view.host.id.clone()).await?,
             false => Vec::new(),
         };
+        // After a restore, a host runs containers that got their addresses after the backup.
+        let unknown = self.live.unknown_addresses(&view.host.id);
         for spec in &release.spec.shared.networks {
             let Some(place) = Self::network(world, spec, view, &neighbours, given)? else { return Ok(None) };
             let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
-            let kept = previous.iter().find(|it| it.network_id == place.id).map(|it| it.ip);
+            let kept = previous
+                .iter()
+                .find(|it| it.network_id == place.id && !unknown.contains(&it.ip))
+                .map(|it| it.ip);
             if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(kept) {
                 addresses.push(Address { network_id: place.id, ip });
                 continue;
             }
             let now = given.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
-            let mut used: BTreeSet<Ipv4Addr> = now.iter().copied().collect();
+            let mut used: BTreeSet<Ipv4Addr> = now.iter().chain(&unknown).copied().collect();
             used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, view)));
             used.insert(place.gateway());
             let after = match now.last() {

@@ -100,10 +100,25 @@ impl Services {
             step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
         }
         self.ingress.hold_stops(&mut step, &world, now).await?;
+        let mut writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
+        if writes.is_empty() && !step.changes.is_empty() {
+            // There was no room for what was to be added, and more comes only when something else goes.
+            for change in std::mem::take(&mut step.changes) {
+                if let Change::Add { service_id, .. } = change {
+                    step.waits.insert(service_id, "a free address on its networks".to_owned());
+                }
+            }
+            // The next cron run is no reason to keep waiting.
+            step.look_at.take_if(|at| Some(*at) == jobs.look_at);
+            step.end_if_stalled(&world, &hosts, now);
+            step.look_at =
+                [step.look_at, jobs.look_at, Some(now.after(UNDER_WAY))].into_iter().flatten().min();
+            writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
+        }
         let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
         self.remember_waits(&services, step.waits);
         self.remember_unplaced(id, step.unplaced, changes);
-        if step.changes.is_empty() {
+        if writes.is_empty() {
             let until = step.look_at.map(|at| until(now, at));
             // That a host is gone is nothing that anybody says.
             let under_way = world.deployment.is_some().then_some(UNDER_WAY);
@@ -116,11 +131,6 @@ impl Services {
             Change::Deployment { state, .. } => Some(*state),
             _ => None,
         });
-        let writes = self.allocated(&world, &hosts, step.changes, now).await?;
-        if writes.is_empty() {
-            // There was no room for what was to be added, and more comes only when something else goes.
-            return Ok(Moved::Waits(Some(UNDER_WAY)));
-        }
         let expected = Expected::OneOf(vec![world.project.version]);
         match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
             Ok(()) => {}

@@ -2,15 +2,18 @@
 //! person reads and for the deployment itself; only the second one writes anything.
 
 mod binds;
+mod completion;
 mod credentials;
 mod deletions;
 mod domains;
 mod host_access;
+mod namespaces;
 mod outline;
 mod plan;
 mod ports;
 mod proxies;
 mod rollback;
+mod room;
 mod size;
 mod storage;
 mod warnings;
@@ -97,6 +100,7 @@ impl Wish {
         };
         let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
         binds::attach(&mut compose, &body.uploads)?;
+        compose.warnings.splice(0..0, warnings::byte_order_marks(&body.secret_files));
         proxies::keep_upstream_addresses(&mut compose);
         let command = body
             .adopt

@@ -81,6 +81,7 @@ impl Services {
                         .map(|(name, it)| (name, it.subnet))
                         .collect(),
                     near: crate::live::local_subnets(&load.host.facts),
+                    planned: BTreeMap::new(),
                     taken: live.taken,
                     refused: live.refused,
                 },

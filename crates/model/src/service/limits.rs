@@ -40,6 +40,8 @@ pub enum Restart {
     /// It is started again.
     #[default]
     Always,
+    /// It is started again unless it exited with 0 by itself. A stop or a reboot does not complete it.
+    UnlessCompleted,
     /// It is started again unless it exited with 0.
     OnFailure {
         /// So often at most; none: always.

@@ -105,6 +105,9 @@ pub struct Update {
     /// How long a new replica may take until it is ready; none: what its check allows, at least a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
+    /// Whether it replaces replicas that kept running. Exiting with 0 at startup is then a failure, not completion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_running: bool,
 }
 
 /// What comes first in an update.

@@ -12,7 +12,7 @@ fn small() -> ServiceSpec {
         container: ContainerSpec::new(image("nginx")),
         scale: Scale::Replicas { count: 2 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None },
+        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
         domains: Vec::new(),

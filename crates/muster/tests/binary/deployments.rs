@@ -44,8 +44,9 @@ impl World {
             let machine = Machine::named("h1");
             let answer =
                 machine.join(address, &token).await.unwrap_or_else(|answer| panic!("{}", answer.text()));
-            let host =
-                SimHost::connect(address, answer.host_token.expose(), &machine, Opening::default()).await;
+            // It accepts builds and never finishes one.
+            let opening = Opening { features: vec!["builds".to_owned()], ..Opening::default() };
+            let host = SimHost::connect(address, answer.host_token.expose(), &machine, opening).await;
             let seen = host.seen.clone();
             tokio::spawn(host.live());
             seen
@@ -270,4 +271,33 @@ fn a_host_is_changed_and_leaves_once_nothing_is_meant_to_run_there() {
     assert_eq!(good(place, &["hosts", "rm", "h1", "--yes"]), "host/h1 removed\n");
     assert!(good(place, &["hosts", "list"]).contains("No hosts yet"));
     world.server.stop();
+}
+
+#[test]
+fn a_timeout_during_a_build_exits_with_6_and_deploys_nothing() {
+    let world = World::new();
+    write(
+        &world.place,
+        "compose.yaml",
+        "{name: shop, services: {web: {build: 'https://git.example/shop.git'}}}",
+    );
+    let (code, _, said) = run(&world.place, &["deploy", "--yes", "--timeout", "1s"]);
+    assert_eq!(code, 6, "{said}");
+    assert!(
+        said.contains("the build of web has not finished") && said.contains("muster builds show"),
+        "{said}"
+    );
+    assert_eq!(json(&world.place, &["deployments", "list"])["items"].as_array().unwrap().len(), 0);
+}
+
+#[test]
+fn a_byte_order_mark_in_a_secret_that_is_mounted_as_a_file_is_warned_of() {
+    let world = World::new();
+    write(&world.place, "key", "\u{feff}hunter2");
+    let text = "{name: shop, services: {web: {image: web, secrets: [key]}}, secrets: {key: {file: key}}}";
+    write(&world.place, "compose.yaml", text);
+    for command in [&["diff"][..], &["secrets", "set", "shop/key", "--from-file", "key"]] {
+        let (code, _, said) = run(&world.place, command);
+        assert!(code == 0 && said.contains("byte order mark") && !said.contains("hunter2"), "{said}");
+    }
 }

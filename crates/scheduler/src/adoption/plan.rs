@@ -7,7 +7,7 @@ use std::path::Path;
 use host_proto::desired::{Original, Takeover, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use model::hosting::{Adoption, ProjectWorld};
-use model::service::{ImageRef, Mount, MountSource, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
+use model::service::{ImageRef, Mount, MountSource, Restart, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
 
 use crate::desired::engine_volume_name;
 use crate::world::HostView;
@@ -161,6 +161,9 @@ fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &Compo
         return container
             .running
             .then(|| format!("{name} is not replaced; set deploy.replicas of {service} to keep it"));
+    }
+    if !container.running && spec.container.restart == Restart::UnlessCompleted {
+        return Some(format!("{name} has exited; {service} runs again, as with docker compose up"));
     }
     // The engine lists an image by its id once the tag has moved, and a built image gets a new name.
     let old = container.image.parse::<ImageRef>().ok().filter(|_| !container.image.starts_with("sha256:"))?;

@@ -1,5 +1,5 @@
-//! Names of a project on a host: `web`, `web-1` and what aliases say. They lead to the replicas that work; while none
-//! does, to those that are there, so that what starts can be found by name.
+//! Names of a project on a host: `web`, `web-1`, aliases, and Docker Compose's `shop-web-1` and `web.shop_default`. They
+//! lead to the replicas that work; while none does, to those that are there, so that what starts can be found by name.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ pub(crate) fn add_with(
     answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
     records: &mut Vec<DnsRecord>,
 ) {
-    let mut names: BTreeMap<String, Vec<DnsValue>> = BTreeMap::new();
+    let mut names: BTreeMap<(String, bool), Vec<DnsValue>> = BTreeMap::new();
     for service in &project.services {
         let all: Vec<&Replica> = running.iter().copied().filter(|it| it.service_id == service.id).collect();
         for replica in found(&all) {
@@ -32,19 +32,26 @@ pub(crate) fn add_with(
                 let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
                 let more = aliases.iter().find(|it| it.network == place.spec.name);
                 let more = more.map_or(&[][..], |it| &it.aliases).iter().cloned();
-                let own = [service.name.clone(), format!("{}-{}", service.name, replica.number)];
-                for name in own.into_iter().chain(more) {
+                let numbered = format!("{}-{}", service.name, replica.number);
+                let container = format!("{}-{numbered}", project.project.name);
+                let network = place.global_name(&project.project);
+                let mut own: BTreeMap<String, bool> =
+                    more.chain([service.name.clone()]).map(|it| (it, false)).collect();
+                own.entry(container).or_insert(true);
+                let qualified: Vec<_> = own.keys().map(|it| (format!("{it}.{network}"), true)).collect();
+                for name in own.into_iter().chain(qualified).chain([(numbered, false)]) {
                     names.entry(name).or_default().push(value.clone());
                 }
             }
         }
     }
-    records.extend(names.into_iter().map(|(name, values)| DnsRecord {
+    records.extend(names.into_iter().map(|((name, forward_only), values)| DnsRecord {
         project_id: project.project.id.clone(),
         name,
         kind: RecordType::A,
         values,
         policy: DnsPolicy::Shuffle,
+        forward_only,
     }));
 }
 

@@ -97,6 +97,7 @@ pub(super) fn replica(
         sole_writer: crate::storage::sole_writer(project, service, release, replica),
         wait_for_server: container.wait_for_server,
     };
+    spec.labels.extend(compose_labels(project, service, replica));
     for name in container.engine.joined_services() {
         join(project, host, name, &mut spec);
     }
@@ -126,19 +127,59 @@ pub(super) fn job(project: &ProjectWorld, job: &JobContainer, host: &Host) -> Op
 /// Joins the namespaces of the newest replica of a service. Its id is part of the hash, so the container is recreated
 /// whenever that replica is replaced, and rests until the replacement runs.
 fn join(project: &ProjectWorld, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
-    let replicas = project.service(service).into_iter().flat_map(|it| project.replicas_of(&it.id));
+    let target = follow(Some(project), host, service, spec);
+    spec.joins.extend(target.map(|it| (service.to_owned(), it.id.clone())));
+}
+
+/// The same for `container:PROJECT/SERVICE`, which the host gets as the name of that container.
+pub(super) fn join_other_projects(projects: &[ProjectWorld], host: &Host, spec: &mut wire::ReplicaSpec) {
+    let job_hash = (spec.desired == wire::DesiredRun::Job).then(|| spec.spec_hash.clone());
+    for field in wire::NAMESPACE_MODES {
+        let mode = spec.engine.host_config.get(field).and_then(|it| it.as_str()).map(str::to_owned);
+        let Some((project, service)) =
+            mode.as_deref().and_then(|it| it.strip_prefix("container:")?.split_once('/'))
+        else {
+            continue;
+        };
+        if let Some(target) =
+            follow(projects.iter().find(|it| it.project.name == project), host, service, spec)
+        {
+            let name = super::container_name(project, service, target.number, &target.id);
+            spec.engine.host_config.insert(field.to_owned(), format!("container:{name}").into());
+        }
+    }
+    if let Some(hash) = job_hash {
+        (spec.desired, spec.spec_hash) = (wire::DesiredRun::Job, hash);
+    }
+}
+
+/// Ties a container to the replica that owns its namespace, and returns that replica.
+fn follow<'a>(
+    project: Option<&'a ProjectWorld>,
+    host: &Host,
+    service: &str,
+    spec: &mut wire::ReplicaSpec,
+) -> Option<&'a Replica> {
+    let replicas =
+        project.and_then(|it| Some(it.replicas_of(&it.service(service)?.id))).into_iter().flatten();
     let here = replicas.filter(|it| it.host_id == host.id && it.phase != Phase::Removing);
-    let target =
-        here.max_by_key(|it| (it.phase != Phase::Preparing, std::cmp::Reverse(it.number), it.created_at));
+    let target = here.max_by_key(|it| {
+        (
+            it.phase != Phase::Preparing,
+            std::cmp::Reverse(it.number),
+            it.phase == Phase::Serving,
+            it.created_at,
+        )
+    });
     let Some(target) = target.filter(|it| it.is_made()) else {
         spec.desired = wire::DesiredRun::Absent;
-        return;
+        return None;
     };
     if target.is_coming() && target.report.as_ref().is_none_or(|it| it.started_at.is_none()) {
         spec.desired = wire::DesiredRun::Stopped;
     }
     spec.spec_hash = spec_hash(&format!("{}\0{}", spec.spec_hash, target.id), []);
-    spec.joins.insert(service.to_owned(), target.id.clone());
+    Some(target)
 }
 
 /// Published ports are exposed too, as under Docker: proxies that watch the engine find a container's port that way.
@@ -149,6 +190,18 @@ fn engine(spec: &ServiceSpec) -> wire::EngineOverrides {
         exposed[format!("{}/{}", port.container, port.protocol)] = serde_json::json!({});
     }
     engine
+}
+
+/// The labels by which proxies, log collectors and applications find a service's containers. Docker Compose acts only on
+/// containers with `config-hash` or `oneoff`, and adoption looks for the latter, so both are left out. They are no part of
+/// `spec_hash`: an existing container gets them when it is next replaced.
+fn compose_labels(project: &ProjectWorld, service: &Service, replica: &Replica) -> [(String, String); 3] {
+    [
+        ("project", project.project.name.clone()),
+        ("service", service.name.clone()),
+        ("container-number", replica.number.to_string()),
+    ]
+    .map(|(name, value)| (format!("com.docker.compose.{name}"), value))
 }
 
 /// Traefik's label names a network as Compose would. It gets the name that the network has at the engine.
@@ -271,6 +324,9 @@ fn resources(spec: &ServiceSpec) -> wire::Resources {
 fn restart(restart: Restart) -> wire::Restart {
     match restart {
         Restart::Always => wire::Restart { policy: wire::RestartPolicy::UnlessStopped, max_retries: None },
+        Restart::UnlessCompleted => {
+            wire::Restart { policy: wire::RestartPolicy::UnlessCompleted, max_retries: None }
+        }
         Restart::OnFailure { max_retries } => {
             wire::Restart { policy: wire::RestartPolicy::OnFailure, max_retries }
         }

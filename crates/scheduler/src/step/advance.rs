@@ -209,6 +209,11 @@ impl Look<'_> {
             replicas.iter().copied().filter(took).any(|it| self.is_current(it))
         };
         let leaves = |it: &&Replica| {
+            // An adopting host removes nothing, so there is nothing to wait for.
+            let is_kept = self.hosts.iter().any(|view| view.host.id == it.host_id && view.host.adopting);
+            if it.phase == Phase::Removing && is_kept {
+                return false;
+            }
             let goes = matches!(it.phase, Phase::Draining | Phase::Removing);
             let is_here = self.has_slot(it) && self.is_online(it);
             is_here && !self.is_current(it) && (goes || replaced(it))

@@ -302,7 +302,7 @@ fn fault_of<'a>(view: &'a HostView, route: &RouteId) -> Option<&'a ItemResult> {
 }
 
 /// Whether a service runs this release, all of it, and nothing else that takes traffic.
-fn is_there(
+pub(super) fn is_there(
     world: &ProjectWorld,
     hosts: &[HostView],
     item: &DeploymentItem,

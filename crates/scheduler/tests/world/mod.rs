@@ -149,6 +149,11 @@ impl Sim {
         self.host.engine_down = is_down;
     }
 
+    /// From now on the host removes nothing, as after a restore.
+    pub(crate) fn adopting(&mut self) {
+        self.host.host.adopting = true;
+    }
+
     /// Runs until the deployment is over, whatever its host still has to do.
     pub(crate) fn end(&mut self) {
         self.run_until(|sim| sim.world.deployment.is_none());
@@ -396,7 +401,7 @@ impl Sim {
                 .collect();
         }
         self.network();
-        let now = self.now;
+        let (now, adopting) = (self.now, self.host.host.adopting);
         let (releases, fates, networks) = (&self.world.releases, &self.fates, &self.engine);
         for replica in &mut self.world.replicas {
             let release = &releases[&replica.release_id];
@@ -407,7 +412,7 @@ impl Sim {
             let stands = networks.has_all(&replica.addresses);
             let fate = if stands || replica.is_made() { fate } else { Some(Fate::NoImage) };
             let state = match (replica.phase, fate) {
-                (Phase::Removing, _) if now - replica.phase_since.0 > 500 => {
+                (Phase::Removing, _) if now - replica.phase_since.0 > 500 && !adopting => {
                     (ReplicaState::Removed, HealthState::None, 0)
                 }
                 (_, Some(Fate::Silent | Fate::SlowPull)) => continue,

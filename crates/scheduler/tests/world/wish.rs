@@ -11,7 +11,7 @@ pub(crate) fn spec(image: &str) -> Wish {
         container: ContainerSpec::new(image.parse().unwrap()),
         scale: Scale::Replicas { count: 1 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None },
+        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: Shared { networks: vec![network(false)], volumes: Vec::new() },

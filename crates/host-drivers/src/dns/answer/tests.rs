@@ -27,6 +27,7 @@ fn config() -> Config {
     config.dns.records = vec![
         record("shop", "Web", &["10.208.1.2", "10.208.1.3"]),
         record("shop", "web-1", &["10.208.1.2"]),
+        DnsRecord { forward_only: true, ..record("shop", "shop-web-1.shop_default", &["10.208.1.2"]) },
         record("shop", "web-2", &["10.208.1.3"]),
         record("shop", "db", &["10.208.2.2"]),
         record("shop", "idle", &[]),
@@ -52,6 +53,7 @@ fn record(project: &str, name: &str, ips: &[&str]) -> DnsRecord {
         kind: Kind::A,
         values: ips.iter().map(value).collect(),
         policy: Default::default(),
+        forward_only: false,
     }
 }
 
@@ -149,6 +151,7 @@ fn names_of_the_world_are_asked_elsewhere() {
 #[test]
 fn addresses_of_ours_have_names_and_unknown_ones_are_not_asked_elsewhere() {
     assert_eq!(check(MEMBER, "2.1.208.10.in-addr.arpa", RecordType::PTR), "0 web-1.shop.internal.");
+    assert!(check(MEMBER, "shop-web-1.shop_default", RecordType::A).contains("10.208.1.2"));
     assert_eq!(check(MEMBER, "77.1.208.10.in-addr.arpa", RecordType::PTR), "3 SOA");
     assert_eq!(check(MEMBER, "2.2.208.10.in-addr.arpa", RecordType::PTR), "3 SOA", "not its network");
     assert_eq!(check(MEMBER, "2.3.208.10.in-addr.arpa", RecordType::PTR), "3 SOA", "not its project");

@@ -30,6 +30,7 @@ fn config() -> Config {
         kind: Kind::A,
         values: vec![value],
         policy: Default::default(),
+        forward_only: false,
     });
     config
 }

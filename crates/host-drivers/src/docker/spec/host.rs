@@ -100,7 +100,9 @@ fn restart(restart: &desired::Restart) -> RestartPolicy {
         desired::RestartPolicy::UnlessStopped | desired::RestartPolicy::Unknown => {
             RestartPolicyNameEnum::UNLESS_STOPPED
         }
-        desired::RestartPolicy::OnFailure => RestartPolicyNameEnum::ON_FAILURE,
+        desired::RestartPolicy::OnFailure | desired::RestartPolicy::UnlessCompleted => {
+            RestartPolicyNameEnum::ON_FAILURE
+        }
         desired::RestartPolicy::No => RestartPolicyNameEnum::NO,
     };
     let counts = name == RestartPolicyNameEnum::ON_FAILURE;

@@ -11,7 +11,7 @@ use model::service::{Order, Scale, ServiceSpec, Spread};
 pub(crate) use model::states::ServiceChange as Change;
 use scheduler::blocks::parted;
 use scheduler::left::{self, Left};
-use scheduler::{HostView, place, words};
+use scheduler::{HostView, words};
 use server_base::clock;
 use store::{ProjectWrite, StoreError};
 
@@ -19,6 +19,7 @@ use super::size::{self, Growths};
 use super::{
     DeployError, Files, Given, Services, Wish, files_of, in_order, new_project, new_release, new_service,
 };
+use super::{completion, room};
 use crate::services::views::{Wanted, has_ports};
 
 /// What a deployment would do.
@@ -159,6 +160,7 @@ impl Services {
             Some(adopt) => self.adopt(&mut world, adopt, &services).await?,
             None => Default::default(),
         };
+        self.resolve_containers(&world, &mut services).await?;
         super::storage::use_in_place(&world, &mut services);
         super::binds::separate_read_only(&world, &mut services);
         for wished in in_order(&services) {
@@ -177,8 +179,13 @@ impl Services {
         outline.destructive.extend(deleted);
         let size = |it: &Given| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         outline.sizes = wish.contents.iter().filter_map(size).collect();
-        outline.warnings.extend(wish.compose.warnings.iter().map(ToString::to_string));
-        Ok(self.placed(outline, &world).await?)
+        let mut outline = self.placed(outline, &world).await?;
+        // What the hosts show ranks between the files' serious warnings and their others.
+        let (serious, others): (Vec<_>, Vec<_>) =
+            wish.compose.warnings.iter().partition(|it| it.priority == compose::Priority::Serious);
+        outline.warnings.splice(0..0, serious.iter().map(ToString::to_string));
+        outline.warnings.extend(others.iter().map(ToString::to_string));
+        Ok(outline)
     }
 
     /// An outline with the hosts that its services would run on. Others than those that the project is on are read only
@@ -209,6 +216,7 @@ impl Outline {
     fn place(&mut self, world: &ProjectWorld, hosts: &[HostView]) -> bool {
         let mut at_home = true;
         let mut used = std::collections::BTreeSet::new();
+        let mut remaining = hosts.to_vec();
         for planned in &mut self.planned {
             let here = world.replicas_of(&planned.service.id).filter(|it| it.stays());
             let names = here.filter_map(|it| hosts.iter().find(|view| view.host.id == it.host_id));
@@ -218,18 +226,13 @@ impl Outline {
             if let Some(release) = planned.release.as_ref().filter(|_| grows) {
                 let over = release.spec.placement.spread.as_ref();
                 let comes = coming(world, planned, release);
-                // Without a spread all that come at once go to one host. Whether one could come is looked at in any case.
-                let looks = over.map_or(1, |_| comes.max(1));
-                let mut chosen = Vec::new();
-                for _ in 0..looks {
-                    let placed = place(world, &planned.service, release, hosts, &chosen);
-                    at_home &= placed.at_home;
-                    let Some(id) = placed.host else {
-                        self.refusals.push(format!("{}: {}", planned.service.name, placed.why_not()));
-                        break;
-                    };
-                    chosen.push(id);
-                }
+                let placed = room::choose(world, &planned.service, release, &remaining, comes);
+                let refusal = placed
+                    .refusal
+                    .or_else(|| room::blocked_by_adopting(world, &planned.service, release, hosts));
+                self.refusals.extend(refusal.map(|why| format!("{}: {why}", planned.service.name)));
+                at_home &= placed.at_home;
+                let mut chosen = placed.hosts;
                 if over.is_some() {
                     chosen.truncate(comes);
                 }
@@ -252,6 +255,7 @@ impl Outline {
                 let all = chosen.iter().copied().cycle();
                 let all: Vec<&HostView> = all.take(if chosen.is_empty() { 0 } else { comes }).collect();
                 planned.starts_on = all.iter().map(|view| view.host.id.clone()).collect();
+                room::reserve(&mut remaining, release, &planned.starts_on);
                 size::add(&mut self.growths, world, planned, release, &all, &self.sizes);
                 if planned.change == Change::Changed && over.is_some() {
                     // All that run are replaced.
@@ -394,9 +398,11 @@ fn planned_service(
     let is_new_service = known.is_none();
     let service = known.map_or_else(|| new_service(&world.project.id, &wished.name, now), Ok)?;
     let used = files_of(&wished.spec, files);
-    let mut release = new_release(&service.id, wished.spec.clone(), used, now)?;
-    let parted = parted(world, &service.id);
     let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+    let mut spec = wished.spec.clone();
+    completion::keep_restarting(current, has_failed(world, &service), &mut spec);
+    let mut release = new_release(&service.id, spec, used, now)?;
+    let parted = parted(world, &service.id);
     // As `docker compose up` starts what has stopped, deploying the same files replaces what has failed.
     let same = current.is_some_and(|it| it.container_hash.starts_with(&release.container_hash));
     let failed = same && has_failed(world, &service);
@@ -408,6 +414,7 @@ fn planned_service(
     if let Some(current) = current.filter(|it| it.container_hash == release.container_hash) {
         release.spec.image_pins.clone_from(&current.spec.image_pins);
     }
+    release.spec.update.replaces_running = completion::replaces_running(world, &service, current, &release);
     let before = current.map_or(0, |it| world.replica_count(it));
     let (change, mut changes) = match current {
         None => (Change::New, Vec::new()),
@@ -440,7 +447,7 @@ fn planned_service(
 }
 
 /// Whether a service has replicas and all of them have crashed or cannot start.
-fn has_failed(world: &ProjectWorld, service: &Service) -> bool {
+pub(super) fn has_failed(world: &ProjectWorld, service: &Service) -> bool {
     use host_proto::report::ReplicaState::{Exited, Failed, Restarting};
     let mut replicas = world.replicas_of(&service.id).filter(|it| it.stays()).peekable();
     world.deployment.is_none()

@@ -1,9 +1,30 @@
-//! Plan warnings about the hosts that a release would run on.
+//! Plan warnings about secret files, and about the hosts that a release would run on.
 
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use compose::{Priority, Problem, Severity};
 use model::hosting::{ProjectWorld, Release, Service};
+use model::service::has_byte_order_mark;
 use scheduler::blocks::known_place;
 use scheduler::place::matches_placement;
 use scheduler::{HostView, anonymous};
+
+/// Secret files, given in base64 by path, are mounted byte for byte.
+pub(super) fn byte_order_marks(files: &BTreeMap<String, String>) -> impl Iterator<Item = Problem> {
+    let marked =
+        files.iter().filter(|(_, text)| STANDARD.decode(text).is_ok_and(|it| has_byte_order_mark(&it)));
+    marked.map(|(path, _)| Problem {
+        file: path.clone(),
+        line: 1,
+        column: 1,
+        path: String::new(),
+        severity: Severity::Warning,
+        priority: Priority::Serious,
+        text: "the byte order mark is part of the secret; save the file as UTF-8 without one".to_owned(),
+    })
+}
 
 /// What would differ from the user's expectation on the `chosen` hosts.
 pub(super) fn about_hosts(

@@ -73,6 +73,11 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
     let (project, name) = parts(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
     let content = read_secret(&args.secret, args.from_file.as_deref())?;
+    if model::service::has_byte_order_mark(&content) {
+        output::warning(
+            "the content starts with a byte order mark, which is part of the secret; save it as UTF-8 without one",
+        );
+    }
     client.set_secret(project, name, &SetSecret { content: STANDARD.encode(content) }).await?;
     output::line(&format!("secret/{project}/{name} set; running services get it on their next deployment"))
 }
