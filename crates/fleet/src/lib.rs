@@ -25,6 +25,9 @@ pub use context::Context;
 pub use runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 
 /// The fleet routes of `/api/v1`.
+// This and each `router` are inline so that the caller compiles the handlers. A release build optimises it for size, and
+// this crate for speed.
+#[inline]
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .merge(agents::routes::router())

@@ -11,6 +11,7 @@ use utoipa_axum::routes;
 
 use crate::context::Context;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(overview::show))

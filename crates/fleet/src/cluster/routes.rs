@@ -13,6 +13,7 @@ use utoipa_axum::routes;
 use crate::context::Context;
 use crate::peers::{SHORT_TIMEOUT, route};
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(show))
 }

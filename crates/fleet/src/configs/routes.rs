@@ -20,6 +20,7 @@ pub(crate) use self::configs::config_name;
 use super::ChangeError;
 use crate::context::Context;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(configs::list, configs::create))

@@ -20,6 +20,7 @@ use super::rotation;
 use crate::configs::routes::config_name;
 use crate::context::Context;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(list))

@@ -24,6 +24,7 @@ use super::{Logged, MAX_NAME};
 use crate::context::{Context, instance_uid};
 use crate::targets;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, send))
 }

@@ -109,6 +109,7 @@ fn token(credential: Credential) -> Token {
     }
 }
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, create)).routes(routes!(revoke))
 }

@@ -20,6 +20,7 @@ use crate::configs::catalogue::{ANY_PLATFORM, Build, platform};
 use crate::configs::{Plan, routes::config_name};
 use crate::context::Context;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(list))

@@ -21,6 +21,7 @@ use crate::targets;
 
 const MAX_AGENTS: usize = 10_000;
 
+#[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(create)).routes(routes!(show))
 }
