@@ -1,6 +1,5 @@
 //! The life of a backup: running on a host, uploading until it is verified at the target (H56, H57), and deletion.
 
-
 use api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
