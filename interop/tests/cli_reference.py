@@ -33,7 +33,7 @@ UNFLAGGED = (
     ("OPAMP_TOKEN", "`muster supervisor install`", "The enrolment token"),
     ("HTTPS_PROXY NO_PROXY", "Server, host agent, supervisor", "An `http://` proxy for outbound TLS, and its exceptions. Lower-case names work too."),
     ("SSL_CERT_FILE SSL_CERT_DIR", "Server, host agent, supervisor", "Replace the system's root certificates"),
-    ("PGUSER PGPASSWORD PGSSLMODE", "Commands with `--database-url`", "These and libpq's other variables [complete the URL](../../guide/postgresql.md#connection-settings)"),
+    ("PGUSER PGPASSWORD PGSSLMODE", "Commands with `--database-url`", "These and libpq's other variables [complete the URL](../postgresql.md)"),
     ("USER", "The same", "The PostgreSQL user if `PGUSER` is unset and `/etc/passwd` does not list the process's user"),
     (
         "AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN AWS_REGION AWS_ENDPOINT_URL",
