@@ -15,9 +15,12 @@ const PACKED_RELOCATIONS_SINCE: u32 = 36;
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let target = |key: &str| env::var(format!("CARGO_CFG_TARGET_{key}")).unwrap_or_default();
+    // Unoptimised code has more global offset table entries than ARM64's static glibc can address.
+    let is_too_large = target("ARCH") == "aarch64" && env::var("OPT_LEVEL").is_ok_and(|level| level == "0");
     if target("OS") == "linux"
         && target("ENV") == "gnu"
         && !target("FEATURE").contains("crt-static")
+        && !is_too_large
         && let Err(error) = link_statically()
     {
         println!("cargo::error=cannot link muster statically: {error}");
