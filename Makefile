@@ -36,7 +36,7 @@ test: ## Run everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-test-full: ## Run make test, plus Docker 28, long fault runs, cargo install and the released binary
+test-full: ## Run make test, plus Docker 29, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
 
 dist: ## Build the packages for amd64 and arm64, install.sh and checksums in target/dist (options: docs/guide/install.md)

@@ -18,7 +18,7 @@ Json = dict[str, Any]
 class Cluster:
     """Hosts h1, h2 and so on. `flags` go to the server. Without `joined` the test joins the hosts itself."""
 
-    def __init__(self, world: World, hosts: int = 3, engine: str = "20", flags: Sequence[str] = (), *, joined: bool = True) -> None:
+    def __init__(self, world: World, hosts: int = 3, engine: str = grounds.ENGINE, flags: Sequence[str] = (), *, joined: bool = True) -> None:
         self.world = world
         self.lab = grounds.lab(world, hosts, engine)
         self.lab.load()

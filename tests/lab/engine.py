@@ -8,14 +8,14 @@ import socket
 import urllib.parse
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-BUILT = ROOT / "interop" / ".cache" / "engine28" / "dockerd"
+BUILT = ROOT / "interop" / ".cache" / "engine29" / "dockerd"
 
 
 def program(version):
-    """The path of the engine `20` (Debian's own) or `28` (which ./build makes); an empty one for `none`."""
+    """The path of the engine `20` (Debian's own) or `29` (which ./build makes); an empty one for `none`."""
     if version == "none":
         return ""
-    path = {"20": shutil.which("dockerd", path="/usr/sbin:/usr/bin"), "28": str(BUILT)}[version]
+    path = {"20": shutil.which("dockerd", path="/usr/sbin:/usr/bin"), "29": str(BUILT)}[version]
     if not path or not pathlib.Path(path).exists():
         raise RuntimeError(f"there is no engine {version} (tests/lab/lab deps, tests/lab/build)")
     return path

@@ -12,11 +12,12 @@ from plane import Plane, join
 from witness import Foreign, Poller
 from world import FULL, check, wait_for
 
-ENGINES = ("20", "28") if FULL else ("20",)
+ENGINE = os.environ.get("LAB_ENGINE", "20")
+ENGINES = ("20", "29") if FULL and "LAB_ENGINE" not in os.environ else (ENGINE,)
 numbers = itertools.count(1)
 
 
-def lab(world, hosts, engine="20"):
+def lab(world, hosts, engine=ENGINE):
     """A lab with this many hosts, which ends with the test."""
     made = Lab(f"t{os.getpid()}-{next(numbers)}")
     world.later(made.down)
@@ -43,7 +44,7 @@ class OneHost:
     """A control plane and one host that joined it by the pasted command, with somebody else's things on it too. Without
     `joined` the machine is left as it is, for the test to make it a host."""
 
-    def __init__(self, world, engine="20", hosts=1, joined=True):
+    def __init__(self, world, engine=ENGINE, hosts=1, joined=True):
         self.world = world
         self.lab = lab(world, hosts, engine)
         self.lab.load()

@@ -195,12 +195,13 @@ class Host:
 
     def configure_engine(self, **settings):
         """Writes daemon.json; in force after the engine's next start."""
-        config = {"exec-opts": ["native.cgroupdriver=cgroupfs"]}
+        # Debian 12's runc has no time namespaces, which Docker 29 asks for by default.
+        config = {"exec-opts": ["native.cgroupdriver=cgroupfs"], "features": {"time-namespaces": False}}
         config.update({key.replace("_", "-"): value for key, value in settings.items()})
         self.path("/etc/docker/daemon.json").write_text(json.dumps(config, indent=1) + "\n")
 
     def use_engine(self, version):
-        """Which engine it has from its next boot or start on: 20, 28 or none."""
+        """Which engine it has from its next boot or start on: 20, 29 or none."""
         program = engine.program(version)
         (self.folder / "engine").write_text(version)
         if self.pid:

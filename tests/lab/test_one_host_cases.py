@@ -158,7 +158,7 @@ def test_h59_an_engine_is_replaced_in_place_by_a_much_newer_one(world):
     host = ground.host
     started = ground.starts("shop")
     poller = ground.poll(WEB)
-    host.use_engine("28")
+    host.use_engine("29")
     host.kill_engine()
     host.start_engine()
     newer = host.engine.call("GET", "/version")["Version"]

@@ -6,7 +6,7 @@ import time
 
 import plane as planes
 import projects
-from grounds import OneHost, on_each_engine
+from grounds import ENGINE, OneHost, on_each_engine
 from plane import AGENT, join
 from slow_registry import SlowRegistry
 from test_one_host import NEEDS
@@ -28,7 +28,7 @@ def seconds(text):
     return calendar.timegm(time.strptime(whole, "%Y-%m-%dT%H:%M:%S")) + float(f"0.{rest or 0}")
 
 
-def serving(world, engine="20"):
+def serving(world, engine=ENGINE):
     """A host that serves version 1 of the page, and somebody who asks for it all the time."""
     ground = OneHost(world, engine)
     ground.plane.deployed("page", projects.page())

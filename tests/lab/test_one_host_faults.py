@@ -7,7 +7,7 @@ import time
 import plane as planes
 import projects
 import wire
-from grounds import OneHost, on_each_engine
+from grounds import ENGINE, OneHost, on_each_engine
 from plane import AGENT, join
 from test_one_host import NEEDS
 from world import check, equal, full_only, stays, wait_for
@@ -29,7 +29,7 @@ def unready():
     return lacking and f"this muster has no command `{lacking}`"
 
 
-def running(world, engine="20", hosts=1):
+def running(world, engine=ENGINE, hosts=1):
     """A host with the shop and, in a project of its own, the page. Further hosts have not joined."""
     ground = OneHost(world, engine, hosts)
     ground.shop()
