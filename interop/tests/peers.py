@@ -227,14 +227,28 @@ http {{
   }}
 }}
 """
+NGINX_STREAM = """
+load_module /usr/lib/nginx/modules/ngx_stream_module.so;
+daemon off;
+master_process off;
+pid {folder}/nginx.pid;
+events {{}}
+stream {{
+  server {{
+    listen 127.0.0.1:{port};
+    proxy_pass {upstream};
+    proxy_protocol on;
+  }}
+}}
+"""
 
 
-def nginx(world, upstream):
-    """nginx with TLS in front of `upstream` (host:port): (port, CA file)."""
+def nginx(world, upstream, template=NGINX):
+    """nginx in front of `upstream` (host:port), by default with TLS: (port, CA file)."""
     ca, cert, key = certificate(world)
     port = free_port()
     config = world.folder / "nginx.conf"
-    config.write_text(NGINX.format(folder=world.folder, port=port, cert=cert, key=key, upstream=upstream))
+    config.write_text(template.format(folder=world.folder, port=port, cert=cert, key=key, upstream=upstream))
     child = world.start("nginx", ["nginx", "-p", world.folder, "-e", "stderr", "-c", config], stop=signal.SIGQUIT)
 
     def listening():

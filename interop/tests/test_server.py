@@ -82,6 +82,26 @@ def test_interop_nginx_with_tls_passes_a_websocket_and_the_agents_own_address_is
     server.until("go-nginx-ws", "to be disconnected", lambda a: a["state"] == "disconnected")
 
 
+def test_interop_nginx_sends_the_proxy_protocol_ahead_of_tls_and_both_ports_show_the_client(world):
+    server = Muster(world, tls=True, flags=["--trusted-proxy", "127.0.0.1/32"])
+
+    def balanced(upstream, client):
+        port, _ = peers.nginx(world, upstream.netloc, peers.NGINX_STREAM)
+        relay = Tape(("127.0.0.1", port), source=client)
+        world.later(relay.close)
+        return relay.port
+
+    port = balanced(server.opamp, "127.0.0.7")
+    for scheme in ("ws", "http"):
+        child = peers.go_agent(world, server.url(scheme, port), server.enrolment, f"go-stream-{scheme}", ca=server.ca)
+        agent = server.until(f"go-stream-{scheme}", "to be connected", lambda a: a["state"] == "connected", 120)
+        equal(agent["peer_address"].rpartition(":")[0], "127.0.0.7", "the agent's address")
+        child.stop()
+    server.console, server.token = server.console._replace(netloc=f"127.0.0.1:{balanced(server.console, '127.0.0.8')}"), None
+    logins = server.api("GET", "/api/v1/audit?action=session.begin")["items"]
+    equal([it["address"] for it in logins], ["127.0.0.8", "127.0.0.1"], "the logins through nginx and directly")
+
+
 @starts_first
 def test_interop_kill_9_of_the_server_needs_no_action_and_costs_each_agent_one_full_report_at_most(world):
     server = Muster(world)
