@@ -1,4 +1,4 @@
-//! OpAMP 0.17.0 without I/O: the messages as they travel, and both sides of the protocol as machines
+//! OpAMP 0.20.0 without I/O: the messages as they travel, and both sides of the protocol as machines
 //! that never wait. Knows nothing of sockets, clocks, files or of Muster; `opamp-client` and `opamp-server`
 //! carry the bytes and the time.
 //!
