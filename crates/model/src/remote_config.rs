@@ -4,6 +4,12 @@ use std::fmt;
 
 use opamp_proto::wire::{self, RemoteConfigStatuses};
 
+/// The custom capability with which Muster's supervisor validates a configuration without applying it. The request is an
+/// `AgentRemoteConfig`, and the response a `RemoteConfigStatus` with its hash: APPLIED if it is valid, or else FAILED.
+pub const VALIDATE_CAPABILITY: &str = "io.muster.supervisor.validate";
+/// The custom capability with which it relays its Collector's own metrics, each message an OTLP export.
+pub const METRICS_CAPABILITY: &str = "io.muster.supervisor.metrics";
+
 states! {
     /// How far the agent is with it.
     pub enum RemoteConfigStatus {

@@ -13,11 +13,12 @@ use model::document::tree::{Node, Value};
 use crate::plan::{Desired, Files};
 use crate::settings::{Collector, Layer, Settings};
 use crate::yaml::{self, list, literal, map, plain, set};
-use crate::{description, policy};
+use crate::{connections, description, policy};
 
 pub(crate) const CONFIG_FILE: &str = "effective.yaml";
 /// Values that differ between runs are passed as variables, so that the validated file is the file that runs.
 pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_SUPERVISOR_TOKEN";
+pub(crate) const METRICS_TOKEN_VARIABLE: &str = "MUSTER_SUPERVISOR_METRICS_TOKEN";
 pub(crate) const DIRECTORY_VARIABLE: &str = "MUSTER_SUPERVISOR_CONFIG_DIR";
 
 const BOOTSTRAP: &str = "{receivers: {nop: }, exporters: {nop: }, service: {telemetry: {metrics: {level: none}}, \
@@ -38,8 +39,7 @@ pub(crate) fn compose(
     for tree in remote.iter().filter_map(|tree| merge([tree.clone()])) {
         settings.policy.check(&tree, &policy::resolve)?;
     }
-    let mut files = Files::new();
-    let telemetry = own_telemetry::compose(settings, &desired.telemetry, &mut files);
+    let telemetry = set(None, &["service", "telemetry", "logs", "encoding"], plain("json"));
     let mut trees = Vec::new();
     if desired.fallback {
         trees.extend([telemetry].into_iter().chain(mode.fallback.iter().cloned()));
@@ -48,7 +48,10 @@ pub(crate) fn compose(
             match layer {
                 Layer::OwnTelemetry => trees.push(telemetry.clone()),
                 Layer::Remote => trees.extend(remote.iter().cloned()),
-                Layer::Local(tree) => trees.push(tree.clone()),
+                Layer::Local { path, tree } => match path.as_ref().and_then(|path| desired.local.get(path)) {
+                    Some(reread) => trees.extend(yaml::parse(reread)?),
+                    None => trees.extend(tree.clone()),
+                },
             }
         }
     }
@@ -59,6 +62,10 @@ pub(crate) fn compose(
         root = merge(yaml::parse(PLACEHOLDER.as_bytes())?.into_iter().chain(trees));
     }
     let Some(root) = root else { return Ok(None) };
+    let exporters = connections::exporters(&root, &desired.connections, &settings.policy)?;
+    let root = merge([root.clone()].into_iter().chain(exporters)).unwrap_or(root);
+    let mut files = Files::new();
+    let root = own_telemetry::add(root, settings, &desired.telemetry, port, &mut files)?;
     let root = with_extension(&with_resource(root, settings, desired), mode, port);
     files.insert(CONFIG_FILE.to_owned(), yaml::print(&root)?.into());
     Ok(Some(files))

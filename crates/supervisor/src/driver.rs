@@ -2,6 +2,7 @@
 //! Offers are tried one at a time, so a failure always has one cause.
 
 mod agent;
+mod custom;
 mod launcher;
 mod standby;
 mod startup;
@@ -11,18 +12,20 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use model::remote_config::VALIDATE_CAPABILITY;
 use nix::sys::signal::Signal;
 use opamp_client::{Client, Event, Events, Notification};
 use opamp_proto::agent::Status;
 use opamp_proto::{Moment, wire};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::description;
 use crate::machine::{Action, Input, Machine, Slot, Transition};
-use crate::plan::Plan;
+use crate::plan::{Desired, Plan};
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
 use crate::uplink::{Change, Job};
@@ -49,6 +52,10 @@ struct Driver {
     probe_error: Option<String>,
     server_capabilities: Vec<String>,
     was_connected: bool,
+    is_connected: bool,
+    validator: mpsc::Sender<Desired>,
+    /// The Collector's own metrics.
+    metrics: Option<watch::Receiver<Bytes>>,
 }
 
 struct Trial {
@@ -75,6 +82,7 @@ pub(crate) async fn run(
 ) -> Result<(), String> {
     let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut hangup = listen(SignalKind::hangup())?;
     let mut stop_requested = async || {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -88,6 +96,7 @@ pub(crate) async fn run(
     while driver.advance() {
         tokio::select! {
             input = driver.next_input() => driver.handle(input).await,
+            _ = hangup.recv() => driver.enqueue(Change::Reread),
             () = stop_requested() => driver.feed(Input::Shutdown),
         }
     }
@@ -100,6 +109,7 @@ enum Wakeup {
     Server(Notification),
     Offer(Job),
     Validated(Result<Box<Prepared>, String>),
+    Metrics(Bytes),
     Timer,
 }
 
@@ -107,7 +117,12 @@ impl Driver {
     /// Safe to cancel.
     async fn next_input(&mut self) -> Wakeup {
         let deadline = self.machine.poll_timeout().map(|moment| self.clock + Duration::from_millis(moment.0));
-        let run = &mut self.run;
+        let (run, metrics) = (&mut self.run, &mut self.metrics);
+        let export = async {
+            let metrics = metrics.as_mut()?;
+            metrics.changed().await.ok()?;
+            Some(Bytes::clone(&metrics.borrow_and_update()))
+        };
         tokio::select! {
             // After a stall of this process, what the agent sent meanwhile counts before any deadline.
             biased;
@@ -118,6 +133,7 @@ impl Driver {
             Some(job) = self.offers.recv() => Wakeup::Offer(job),
             Some(()) = async { sleep_until(deadline?).await; Some(()) } => Wakeup::Timer,
             Some(notification) = self.notifications.next_notification() => Wakeup::Server(notification),
+            Some(export) = export => Wakeup::Metrics(export),
             else => std::future::pending().await,
         }
     }
@@ -127,6 +143,7 @@ impl Driver {
             Wakeup::Agent(event) => self.handle_event(event).await,
             Wakeup::Server(notification) => self.handle_notification(notification),
             Wakeup::Offer(job) => self.queue.push_back(job),
+            Wakeup::Metrics(export) => self.relay_metrics(export).await,
             Wakeup::Timer => self.feed(Input::Timer),
             Wakeup::Validated(result) => {
                 let Some(trial) = &mut self.trial else { return };
@@ -157,11 +174,18 @@ impl Driver {
                 Change::InstanceUid(new)
             }
             Notification::Event(Event::Connected { .. }) => {
-                self.was_connected = true;
+                (self.was_connected, self.is_connected) = (true, true);
                 Change::Fallback(false)
             }
             Notification::Event(Event::Disconnected { .. }) if has_fallback && !self.was_connected => {
                 Change::Fallback(self.current.desired.remote.is_none())
+            }
+            Notification::Event(Event::Disconnected { .. }) => {
+                self.is_connected = false;
+                return;
+            }
+            Notification::CustomMessage(message) if message.capability == VALIDATE_CAPABILITY => {
+                return self.request_validation(message.data);
             }
             Notification::ServerCustomCapabilities(names) => {
                 connection.inspect(|connection| connection.set_custom_capabilities(names.clone()));
@@ -179,7 +203,11 @@ impl Driver {
             }
             _ => return,
         };
-        // Only the latest change of each kind matters, which also bounds the queue.
+        self.enqueue(change);
+    }
+
+    /// Only the latest change of each kind matters, which also bounds the queue.
+    fn enqueue(&mut self, change: Change) {
         self.queue.retain(|job| std::mem::discriminant(&job.change) != std::mem::discriminant(&change));
         self.queue.push_back(Job { change, reply: None });
     }
@@ -203,8 +231,13 @@ impl Driver {
 
     fn propose(&mut self, job: Job) {
         let (settings, mut desired) = (&self.launcher.settings, self.current.desired.clone());
+        if matches!(job.change, Change::Remote(_) | Change::Restart | Change::Reread) {
+            desired.reread(&settings.mode);
+        }
+        let is_restart = matches!(job.change, Change::Restart);
         match &job.change {
-            Change::Restart => return self.feed(Input::Restart),
+            Change::Restart | Change::Reread => {}
+            Change::Connections(connections) => desired.connections.clone_from(connections),
             Change::Remote(remote) => (desired.remote, desired.fallback) = (Some(remote.clone()), false),
             Change::Telemetry(telemetry) => desired.telemetry.clone_from(telemetry),
             Change::Executable(path) => desired.executable.clone_from(path),
@@ -215,19 +248,31 @@ impl Driver {
             Change::InstanceUid(uid) => desired.instance_uid = *uid,
             Change::Fallback(fallback) => desired.fallback = *fallback,
         }
-        if desired == self.current.desired && !matches!(job.change, Change::Remote(_)) {
+        if desired == self.current.desired && !matches!(job.change, Change::Remote(_) | Change::Restart) {
             return self.finish(job, Ok(()));
         }
         match Plan::render(settings, desired, self.launcher.port()) {
             Ok(plan) => {
-                let transition = self.current.transition(&plan, settings.agent.reload.is_some());
+                let transition =
+                    self.current.transition(&plan, settings.agent.reload.is_some() && !is_restart);
+                if transition == Transition::None && (is_restart || matches!(job.change, Change::Reread)) {
+                    return self.leave_unchanged(job, Ok(()));
+                }
                 tracing::info!(?transition, "trying a change");
                 self.trial =
                     Some(Trial { job, plan: Arc::new(plan), prepared: Prepared::default(), validated: true });
                 self.feed(Input::Propose(transition));
             }
-            Err(reason) => self.finish(job, Err(reason)),
+            Err(reason) => self.leave_unchanged(job, Err(reason)),
         }
+    }
+
+    /// Ends a job that has not touched the agent. A restart command still restarts it.
+    fn leave_unchanged(&mut self, job: Job, result: Result<(), String>) {
+        if matches!(job.change, Change::Restart) {
+            self.feed(Input::Restart);
+        }
+        self.finish(job, result);
     }
 
     fn plan(&self, slot: Slot) -> Arc<Plan> {
@@ -264,7 +309,10 @@ impl Driver {
             Action::Accept => self.accept(),
             Action::Reject(reason) => {
                 let Some(trial) = self.trial.take() else { return };
-                self.finish(trial.job, Err(if trial.validated { self.explain(&reason) } else { reason }));
+                match trial.validated {
+                    true => self.finish(trial.job, Err(self.explain(&reason))),
+                    false => self.leave_unchanged(trial.job, Err(reason)),
+                }
             }
             Action::ForwardHealth => self.run.iter().for_each(|run| self.report_health(run.health.clone())),
             Action::ReportDown(reason) => self.report_down(&reason),

@@ -7,7 +7,12 @@ use url::{Position, Url};
 
 use crate::plan::{Desired, Files};
 use crate::policy::REFUSED;
-use crate::settings::Generic;
+use crate::settings::{Generic, base_name};
+
+fn local_files(mode: &Generic, desired: &Desired) -> Files {
+    let reread = desired.local.iter().map(|(path, body)| (base_name(path), body.clone()));
+    mode.files.clone().into_iter().chain(reread).collect()
+}
 
 /// The local files, overlaid with the remote ones. `None` while a remote file has no local default.
 pub(crate) fn compose(mode: &Generic, desired: &Desired) -> Result<Option<Files>, String> {
@@ -23,7 +28,7 @@ pub(crate) fn compose(mode: &Generic, desired: &Desired) -> Result<Option<Files>
         }
     }
     let runnable = !remote.is_empty() || mode.remote_files.iter().all(|name| mode.files.contains_key(name));
-    Ok(runnable.then(|| mode.files.clone().into_iter().chain(remote).collect()))
+    Ok(runnable.then(|| local_files(mode, desired).into_iter().chain(remote).collect()))
 }
 
 /// The files that the server may manage. Other local files can hold secrets and stay on the machine.
@@ -31,10 +36,11 @@ pub(crate) fn effective_config(mode: &Generic, desired: &Desired) -> wire::Agent
     let mut config_map: std::collections::BTreeMap<_, _> =
         desired.remote_files().map(|(name, file)| (name.clone(), file.clone())).collect();
     if config_map.is_empty() {
-        let defaults = mode.files.iter().filter(|(name, _)| mode.remote_files.contains(name));
-        config_map.extend(defaults.map(|(name, body)| {
-            (name.clone(), wire::AgentConfigFile { body: body.clone(), ..Default::default() })
-        }));
+        let defaults =
+            local_files(mode, desired).into_iter().filter(|(name, _)| mode.remote_files.contains(name));
+        config_map.extend(
+            defaults.map(|(name, body)| (name, wire::AgentConfigFile { body, ..Default::default() })),
+        );
     }
     wire::AgentConfigMap { config_map }
 }

@@ -5,6 +5,7 @@
 //! `collector` and `generic` are the two modes. [`install`] sets up the systemd unit.
 
 mod collector;
+mod connections;
 mod description;
 mod driver;
 mod generic;

@@ -4,18 +4,21 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use opamp_client::TelemetrySettings;
+use opamp_client::{OtherConnections, TelemetrySettings};
 use opamp_proto::{InstanceUid, wire};
 
 use crate::machine::Transition;
 use crate::settings::{Mode, Settings};
-use crate::{collector, generic};
+use crate::{collector, connections, generic};
 
-/// Everything that the server, or its absence, can change.
+/// Everything that can change while the supervisor runs.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Desired {
     pub(crate) remote: Option<wire::AgentRemoteConfig>,
     pub(crate) telemetry: TelemetrySettings,
+    pub(crate) connections: OtherConnections,
+    /// The local files as last read, by path. For any other, the copy in the settings counts.
+    pub(crate) local: Files,
     pub(crate) executable: PathBuf,
     pub(crate) instance_uid: InstanceUid,
     /// Run `startup_fallback_configs`.
@@ -23,6 +26,20 @@ pub(crate) struct Desired {
 }
 
 impl Desired {
+    /// Reads `agent.config_files` again. A file that is private to root, gone or not YAML keeps its last content.
+    pub(crate) fn reread(&mut self, mode: &Mode) {
+        for path in mode.local_paths() {
+            let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| match mode {
+                Mode::Collector(_) => crate::yaml::parse(&bytes).map(|_| bytes),
+                Mode::Generic(_) => Ok(bytes),
+            });
+            match read {
+                Ok(bytes) => drop(self.local.insert(path.to_owned(), bytes.into())),
+                Err(reason) => tracing::warn!("cannot reread {path}, keeping its last content: {reason}"),
+            }
+        }
+    }
+
     pub(crate) fn remote_files(&self) -> impl Iterator<Item = (&String, &wire::AgentConfigFile)> {
         self.remote.iter().flat_map(|remote| &remote.config).flat_map(|config| &config.config_map)
     }
@@ -44,6 +61,8 @@ impl Plan {
             Mode::Collector(mode) => collector::compose(settings, mode, &desired, port)?,
             Mode::Generic(mode) => generic::compose(mode, &desired)?,
         };
+        let files =
+            files.map(|files| files.into_iter().chain(connections::files(&desired.connections)).collect());
         Ok(Self { desired, files })
     }
 

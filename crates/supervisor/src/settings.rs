@@ -14,12 +14,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::document::tree::Node;
+use model::remote_config::{METRICS_CAPABILITY, VALIDATE_CAPABILITY};
 use nix::sys::signal::Signal;
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 
 use crate::machine::Timing;
 use crate::policy::{Policy, SECTIONS};
+pub(crate) use agent::base_name;
 use reader::{Context, Field};
 pub(crate) use server::Server;
 
@@ -86,6 +88,20 @@ pub(crate) enum Mode {
     Generic(Generic),
 }
 
+impl Mode {
+    /// The files in `agent.config_files`.
+    pub(crate) fn local_paths(&self) -> Vec<&str> {
+        match self {
+            Self::Generic(mode) => mode.paths.iter().map(String::as_str).collect(),
+            Self::Collector(mode) => (mode.layers.iter())
+                .filter_map(
+                    |layer| if let Layer::Local { path, .. } = layer { path.as_deref() } else { None },
+                )
+                .collect(),
+        }
+    }
+}
+
 pub(crate) struct Collector {
     /// Configuration sources in merge order.
     pub(crate) layers: Vec<Layer>,
@@ -99,12 +115,17 @@ pub(crate) struct Collector {
 pub(crate) enum Layer {
     OwnTelemetry,
     Remote,
-    Local(Arc<Node>),
+    /// `path` is `None` for `yaml:` and `env:` sources, and `tree` for an empty one.
+    Local {
+        path: Option<String>,
+        tree: Option<Arc<Node>>,
+    },
 }
 
 pub(crate) struct Generic {
     /// Local files by base name.
     pub(crate) files: BTreeMap<String, Bytes>,
+    pub(crate) paths: Vec<String>,
     /// The names that a remote configuration may write.
     pub(crate) remote_files: Vec<String>,
     pub(crate) validate: Vec<String>,
@@ -128,10 +149,11 @@ pub(crate) struct Reload {
 }
 
 /// Keys of `capabilities`, with their default and the bits that they set.
-const CAPABILITIES: [(&str, bool, &[Bit]); 12] = [
+const CAPABILITIES: [(&str, bool, &[Bit]); 13] = [
     ("accepts_remote_config", false, &[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig]),
     ("accepts_restart_command", false, &[Bit::AcceptsRestartCommand]),
     ("accepts_opamp_connection_settings", false, &[Bit::AcceptsOpAmpConnectionSettings]),
+    ("accepts_other_connection_settings", false, &[Bit::AcceptsOtherConnectionSettings]),
     ("accepts_packages", false, &[Bit::AcceptsPackages]),
     ("reports_effective_config", true, &[Bit::ReportsEffectiveConfig]),
     ("reports_own_metrics", true, &[Bit::ReportsOwnMetrics]),
@@ -189,6 +211,22 @@ impl Settings {
             health_endpoint: root.get("healthcheck").get("endpoint").text()?,
             warnings: context.warnings.take(),
         })
+    }
+
+    /// Whether the Collector reports its metrics to the supervisor, which relays them.
+    pub(crate) fn relays_metrics(&self) -> bool {
+        matches!(self.mode, Mode::Collector(_)) && self.capabilities.has(Bit::ReportsOwnMetrics)
+    }
+
+    /// The supervisor's own custom capabilities.
+    pub(crate) fn custom_capabilities(&self) -> Vec<String> {
+        let validates = self.capabilities.has(Bit::AcceptsRemoteConfig)
+            && match &self.mode {
+                Mode::Collector(mode) => mode.validate,
+                Mode::Generic(mode) => !mode.validate.is_empty(),
+            };
+        let all = [(VALIDATE_CAPABILITY, validates), (METRICS_CAPABILITY, self.relays_metrics())];
+        all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
     }
 
     /// A summary for `--check`, as labels and values. It contains no credentials.

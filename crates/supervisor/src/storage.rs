@@ -6,6 +6,7 @@
 //! opamp-state, opamp-connection  the OpAMP client's identity, statuses and connection settings
 //! packages/                      the OpAMP client's packages
 //! config/, candidate/, probe/    rendered files, rewritten at every start
+//! check/                         the same while the server has a configuration validated
 //! effective.yaml                 a FIFO while a Collector is on standby, then a link into config/
 //! agent.log, agent.log.1         the agent's output
 //! ```

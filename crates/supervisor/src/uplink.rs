@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use opamp_client::{
-    Builder, Client, FileStorage, HookFuture, OwnTelemetry, Package, PackageHook, Packages, TelemetrySettings,
+    Builder, Client, FileStorage, HookFuture, OtherConnections, OwnTelemetry, Package, PackageHook, Packages,
+    TelemetrySettings,
 };
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, PackageType};
@@ -16,11 +17,14 @@ use crate::settings::{Mode, Settings};
 pub(crate) enum Change {
     Remote(wire::AgentRemoteConfig),
     Telemetry(Box<TelemetrySettings>),
+    Connections(OtherConnections),
     Executable(PathBuf),
     /// Go back to the local executable if the running one is in this directory.
     Uninstall(PathBuf),
     InstanceUid(InstanceUid),
     Fallback(bool),
+    /// Apply the local files if they have changed.
+    Reread,
     Restart,
 }
 
@@ -128,6 +132,15 @@ pub(crate) fn builder(
     });
     if let Some(hosts) = &settings.allowed_hosts {
         builder = builder.allowed_hosts(hosts);
+    }
+    if capabilities.has(Bit::AcceptsOtherConnectionSettings) {
+        let jobs = jobs.clone();
+        builder = builder.accept_other_connections(move |all| jobs.submit(Change::Connections(all)));
+        capabilities = capabilities.with(Bit::ReportsConnectionSettingsStatus);
+    }
+    let custom = settings.custom_capabilities();
+    if !custom.is_empty() {
+        builder = builder.custom_capabilities(custom);
     }
     let own = [Bit::ReportsOwnMetrics, Bit::ReportsOwnLogs, Bit::ReportsOwnTraces];
     if matches!(settings.mode, Mode::Generic(_)) {

@@ -186,6 +186,12 @@ impl Walk {
             (Value::List(_), Value::List(_)) if path == ["service", "extensions"] => {
                 agrees(path, offered, reported)
             }
+            // A supervisor adds readers and processors of its own after these.
+            (Value::List(given), Value::List(runs))
+                if matches!(path, ["service", "telemetry", _, "readers" | "processors"]) =>
+            {
+                self.lists_match(path, given, runs.get(..given.len()).unwrap_or(runs))
+            }
             (Value::List(given), Value::List(runs)) => self.lists_match(path, given, runs),
             // A string in a list field is split at commas.
             (Value::Scalar(given), Value::List(runs)) => {

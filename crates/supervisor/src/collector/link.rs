@@ -4,13 +4,21 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
+use http::{StatusCode, header};
 use opamp_proto::{Part, wire};
 use opamp_server::{
     Agent, ConnectRequest, Direction, Disconnect, Handler, Refusal, Rejection, Server, StatusReport,
 };
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use crate::process::{Event, Events};
+
+/// Where the Collector exports its own metrics.
+pub(crate) const METRICS_PATH: &str = "/muster-supervisor/metrics";
+/// The largest export, uncompressed. It must fit into a custom message.
+const MAX_EXPORT: usize = 1 << 20;
 
 pub(crate) type Components = BTreeMap<String, wire::ComponentDetails>;
 pub(crate) type Connection = Arc<Agent<Endpoint>>;
@@ -38,6 +46,16 @@ pub(crate) struct Endpoint {
 pub(crate) struct Link {
     server: Server<Endpoint>,
     pub(crate) port: u16,
+    /// The effective configuration shows this token, so it is good for nothing but exports.
+    pub(crate) metrics_token: String,
+    /// The latest export. Counters are cumulative, so a skipped one costs nothing.
+    pub(crate) metrics: watch::Receiver<Bytes>,
+}
+
+fn token() -> Result<String, String> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|error| format!("cannot generate a token: {error}"))?;
+    Ok(hex::encode(random))
 }
 
 impl Link {
@@ -47,19 +65,30 @@ impl Link {
         let listener = TcpListener::bind(("127.0.0.1", port)).await.map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
         let server = Server::new(Endpoint::default(), opamp_server::Settings::default());
+        let (metrics_token, (exports, metrics)) = (token()?, watch::channel(Bytes::new()));
+        let expected = format!("Bearer {metrics_token}");
+        server.set_upload(METRICS_PATH, MAX_EXPORT, move |_, headers| {
+            if headers.get(header::AUTHORIZATION).is_none_or(|given| given != expected.as_str()) {
+                return Err((StatusCode::UNAUTHORIZED, "only the supervised Collector may export metrics"));
+            }
+            let exports = exports.clone();
+            Ok(Box::new(move |body| {
+                exports.send_replace(Bytes::copy_from_slice(&body));
+                Ok(())
+            }))
+        });
         let serving = server.clone();
         tokio::spawn(async move { serving.serve(listener, None, std::future::pending()).await });
-        Ok(Self { server, port })
+        Ok(Self { server, port, metrics_token, metrics })
     }
 
     /// Returns the token of a process whose reports go to `events`. It is valid while `events` has a receiver.
     pub(crate) fn register(&self, events: Events) -> Result<String, String> {
-        let mut random = [0; 16];
-        getrandom::fill(&mut random).map_err(|error| format!("cannot generate a token: {error}"))?;
+        let token = token()?;
         let mut processes = self.server.handler().processes();
         processes.retain(|_, events| !events.is_closed());
-        processes.insert(hex::encode(random), events);
-        Ok(hex::encode(random))
+        processes.insert(token.clone(), events);
+        Ok(token)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Turns the server's own-telemetry destinations into the Collector's `service.telemetry` section.
+//! Adds the server's own-telemetry destinations, and the supervisor itself, to the Collector's `service.telemetry`.
 
 use std::sync::Arc;
 
@@ -7,25 +7,68 @@ use model::document::tree::Node;
 use opamp_client::{Endpoint, TelemetrySettings};
 use opamp_proto::wire::TelemetryConnectionSettings;
 
-use super::DIRECTORY_VARIABLE;
+use super::link::METRICS_PATH;
+use super::{DIRECTORY_VARIABLE, METRICS_TOKEN_VARIABLE};
 use crate::plan::Files;
 use crate::settings::Settings;
-use crate::yaml::{list, literal, map, plain, set};
+use crate::yaml::{self, list, literal, map, plain, set};
 
-/// Returns the configuration layer, and adds the certificates that it names to `files`.
-pub(super) fn compose(settings: &Settings, offered: &TelemetrySettings, files: &mut Files) -> Arc<Node> {
-    let mut telemetry = set(None, &["logs", "encoding"], plain("json"));
-    if let Some(offer) = &offered.metrics {
-        let interval = plain(settings.agent.own_metrics_interval.as_millis());
-        let reader = map([("interval", interval), ("exporter", exporter(settings, "metrics", offer, files))]);
-        telemetry = set(Some(&telemetry), &["metrics", "readers"], list([map([("periodic", reader)])]));
+/// The Collector's default, which any list of readers would replace.
+const DEFAULT_READER: &str = "pull: {exporter: {prometheus: {host: localhost, port: 8888, without_scope_info: true, \
+                              without_units: true, without_type_suffix: true}}}";
+
+/// Adds readers and processors after the configuration's own, and the certificates that they name to `files`.
+pub(super) fn add(
+    mut root: Arc<Node>,
+    settings: &Settings,
+    offered: &TelemetrySettings,
+    port: u16,
+    files: &mut Files,
+) -> Result<Arc<Node>, String> {
+    let interval = plain(settings.agent.own_metrics_interval.as_millis());
+    let periodic = |to| map([("periodic", map([("interval", interval.clone()), ("exporter", to)]))]);
+    let metrics = |key| root.at(&["service", "telemetry", "metrics", key]);
+    let mut readers: Vec<_> =
+        offered.metrics.iter().map(|offer| periodic(exporter(settings, "metrics", offer, files))).collect();
+    let is_off = metrics("level").and_then(Node::text).is_some_and(|it| it.eq_ignore_ascii_case("none"));
+    if settings.relays_metrics() && !is_off {
+        if readers.is_empty() && metrics("readers").is_none() {
+            readers.extend(yaml::parse(DEFAULT_READER.as_bytes())?);
+        }
+        readers.push(periodic(loopback(port)));
     }
+    root = append(root, ["metrics", "readers"], readers);
     for (signal, offer) in [("traces", &offered.traces), ("logs", &offered.logs)] {
-        let Some(offer) = offer else { continue };
-        let processor = set(None, &["batch", "exporter"], exporter(settings, signal, offer, files));
-        telemetry = set(Some(&telemetry), &[signal, "processors"], list([processor]));
+        let batch = |offer| set(None, &["batch", "exporter"], exporter(settings, signal, offer, files));
+        root = append(root, [signal, "processors"], offer.iter().map(batch).collect());
     }
-    set(None, &["service", "telemetry"], telemetry)
+    Ok(root)
+}
+
+/// A list that a `${…}` reference stands for cannot be extended, and stays as it is.
+fn append(root: Arc<Node>, [signal, key]: [&str; 2], added: Vec<Arc<Node>>) -> Arc<Node> {
+    let path = ["service", "telemetry", signal, key];
+    let is_reference = |end| root.at(&path[..end]).is_some_and(|it| it.text().is_some() && !it.is_nothing());
+    if added.is_empty() || (1..=path.len()).any(is_reference) {
+        return root;
+    }
+    // A configuration that was imported from an agent contains what its supervisor added.
+    let is_own = |item: &&Arc<Node>| {
+        let endpoint = item.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(Node::text);
+        !endpoint.is_some_and(|url| url.ends_with(METRICS_PATH)) && !added.iter().any(|new| new.same(item))
+    };
+    let given = root.at(&path).map_or(&[][..], Node::items).iter().filter(is_own);
+    set(Some(&root), &path, list(given.chain(&added).cloned()))
+}
+
+fn loopback(port: u16) -> Arc<Node> {
+    let token = plain(format!("Bearer ${{env:{METRICS_TOKEN_VARIABLE}}}"));
+    let otlp = map([
+        ("protocol", plain("http/protobuf")),
+        ("endpoint", plain(format!("http://127.0.0.1:{port}{METRICS_PATH}"))),
+        ("headers", list([map([("name", plain("Authorization")), ("value", token)])])),
+    ]);
+    map([("otlp", otlp)])
 }
 
 fn exporter(

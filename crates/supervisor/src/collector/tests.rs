@@ -15,6 +15,8 @@ fn desired(files: &[(&str, &str)]) -> Desired {
     Desired {
         remote: Some(wire::AgentRemoteConfig { config, ..Default::default() }),
         telemetry: Default::default(),
+        connections: Default::default(),
+        local: Default::default(),
         executable: "otelcol".into(),
         instance_uid: opamp_proto::InstanceUid::generate(1, [1; 10]),
         fallback: false,
@@ -105,4 +107,52 @@ fn offered_header_values_stay_literal() {
     let reader = &root.at(&["service", "telemetry", "metrics", "readers"]).unwrap().items()[0];
     let header = &reader.at(&["periodic", "exporter", "otlp", "headers"]).unwrap().items()[0];
     assert_eq!(text(header, "value"), "$${file:/etc/shadow}\": 1");
+}
+
+#[test]
+fn the_supervisors_metrics_reader_is_added_after_the_others() {
+    let readers = |more, body| {
+        let root = merged(more, desired(&[("", body)]));
+        let all = root.at(&["service", "telemetry", "metrics", "readers"]).map_or(&[][..], Node::items);
+        let port = |one: &Arc<Node>| text(one, "pull>exporter>prometheus>port").replace("absent", "ours");
+        all.iter().map(port).collect::<Vec<_>>()
+    };
+    let own = "service::telemetry::metrics::readers: [{pull: {exporter: {prometheus: {port: 9000}}}}]";
+    assert_eq!(readers("", own), ["9000", "ours"]);
+    assert_eq!(readers("", "a: 1"), ["8888", "ours"], "the Collector's default stays");
+    assert_eq!(readers("", "service: {telemetry: {metrics: {readers: []}}}"), ["ours"]);
+    let imported = yaml::print(&merged("", desired(&[("", own)]))).unwrap();
+    assert_eq!(readers("", &imported), ["9000", "ours"]);
+    assert!(readers("", "service: {telemetry: {metrics: {level: None}}}").is_empty());
+    assert_eq!(readers("capabilities: {reports_own_metrics: false}", own), ["9000"]);
+}
+
+#[test]
+fn a_connection_configures_the_exporter_of_its_name_within_the_allow_lists() {
+    let mut desired = desired(&[("", "exporters: {otlp/a: {endpoint: old, timeout: 1s}, file: {}}")]);
+    let header = wire::Header { key: "../key".into(), value: "${env:HOME}".into() };
+    let to = wire::OtherConnectionSettings {
+        destination_endpoint: "new:4317".into(),
+        headers: Some(wire::Headers { headers: vec![header] }),
+        certificate: Some(wire::TlsCertificate { cert: "PEM".into(), ..Default::default() }),
+        ..Default::default()
+    };
+    desired.connections = [("otlp/a".to_owned(), to.clone()), ("..".to_owned(), to)].into();
+    let allow = "allow: {paths: []}";
+    let root = merged(allow, desired.clone());
+    let values = ["endpoint", "timeout", "headers>../key", "tls>cert_file"];
+    let certificate = "${env:MUSTER_SUPERVISOR_CONFIG_DIR}/connections/otlp%2Fa/cert.pem";
+    assert_eq!(
+        values.map(|key| text(&root, &format!("exporters>otlp/a>{key}"))),
+        ["new:4317", "1s", "$${env:HOME}", certificate]
+    );
+    assert!(root.at(&["exporters", ".."]).is_none());
+    let files = Plan::render(&settings(allow), desired.clone(), 1).unwrap().files.unwrap();
+    assert_eq!(files["connections/otlp%2Fa/cert.pem"], "PEM");
+    assert_eq!(files["connections/%../headers/..%2Fkey"], "${env:HOME}");
+    let other_settings = [("path".to_owned(), "/etc/passwd".to_owned())].into();
+    desired
+        .connections
+        .insert("file".into(), wire::OtherConnectionSettings { other_settings, ..Default::default() });
+    assert!(Plan::render(&settings(allow), desired, 1).err().unwrap().starts_with("refused"));
 }

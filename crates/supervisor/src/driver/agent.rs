@@ -181,7 +181,10 @@ impl Driver {
             }
             Report::EffectiveConfig(config) => self.client.set_effective_config(config),
             Report::Components(components) => self.client.set(Status::AvailableComponents(components)),
-            Report::CustomCapabilities(names) => self.client.set(Status::CustomCapabilities(names)),
+            Report::CustomCapabilities(names) => {
+                let own = self.launcher.settings.custom_capabilities();
+                self.client.set(Status::CustomCapabilities([names, own].concat()));
+            }
             Report::Custom(message) => {
                 if let Err(error) = self.client.send_custom_message(message).await {
                     tracing::warn!(%error, "dropped a custom message from the Collector");

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::collector::link::{Components, Link, Report};
-use crate::collector::{self, CONFIG_FILE, DIRECTORY_VARIABLE, TOKEN_VARIABLE};
+use crate::collector::{self, CONFIG_FILE, DIRECTORY_VARIABLE, METRICS_TOKEN_VARIABLE, TOKEN_VARIABLE};
 use crate::generic;
 use crate::plan::Plan;
 use crate::process::{Event, Events, Process};
@@ -72,6 +72,7 @@ impl Launcher {
         command.envs(self.settings.agent.env.iter().map(|(name, value)| (name, fill(value))));
         if let Some(link) = &self.link {
             command.env(TOKEN_VARIABLE, link.register(events.clone())?).env(DIRECTORY_VARIABLE, directory);
+            command.env(METRICS_TOKEN_VARIABLE, &link.metrics_token);
         }
         Process::spawn(command, &self.storage.lock, events, sink)
             .map_err(|error| format!("cannot run {program} as user {}: {error}", crate::user::current_name()))
@@ -98,8 +99,13 @@ impl Launcher {
     /// Checks a candidate with the executable, arguments and environment that would run it. A different Collector
     /// executable is probed first.
     pub(super) async fn validate(&self, plan: &Plan, upgrade: bool) -> Result<Option<Identity>, String> {
+        let identity = if upgrade { self.probe(&plan.desired.executable).await? } else { None };
+        self.validate_in("candidate", plan).await.map(|()| identity)
+    }
+
+    /// Runs the validation command on a plan's files, written to this subdirectory.
+    pub(super) async fn validate_in(&self, subdirectory: &str, plan: &Plan) -> Result<(), String> {
         let executable = &plan.desired.executable;
-        let identity = if upgrade { self.probe(executable).await? } else { None };
         let words = match &self.settings.mode {
             Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate"), "{config_dir}"),
             Mode::Collector(_) => Vec::new(),
@@ -107,13 +113,13 @@ impl Launcher {
         };
         if let Some(files) = &plan.files {
             // Written even without a command, so that a full disk fails before the agent is stopped.
-            let directory = self.storage.write("candidate", files)?;
+            let directory = self.storage.write(subdirectory, files)?;
             if !words.is_empty() {
                 self.run("validation", &words, executable, &directory, self.settings.agent.timing.startup)
                     .await?;
             }
         }
-        Ok(identity)
+        Ok(())
     }
 
     /// Starts a Collector without real pipelines to learn its description and components. `None` in generic mode.

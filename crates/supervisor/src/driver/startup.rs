@@ -78,6 +78,8 @@ pub(super) async fn start(
         machine: Machine::new(Moment::default(), settings.agent.timing, current.files.is_none()),
         clock: Instant::now(),
         telemetry: own.map(|own| Telemetry::new(&own)),
+        validator: super::custom::validator(launcher.clone(), client.clone()),
+        metrics: launcher.link.as_ref().map(|link| link.metrics.clone()),
         launcher,
         client,
         notifications,
@@ -91,6 +93,7 @@ pub(super) async fn start(
         probe_error,
         server_capabilities: Vec::new(),
         was_connected: false,
+        is_connected: false,
     })
 }
 
@@ -131,7 +134,11 @@ fn restore(
     }
     let remote = stored.filter(|_| enabled(Bit::AcceptsRemoteConfig));
     let status = saved.and_then(|saved| saved.remote_config).map(|config| config.status);
-    let desired = Desired { remote, telemetry, executable, instance_uid, fallback: false };
+    let mut connections = accepted.other_connections;
+    connections.retain(|_, _| enabled(Bit::AcceptsOtherConnectionSettings));
+    let local = Default::default();
+    let desired =
+        Desired { remote, telemetry, connections, local, executable, instance_uid, fallback: false };
     Ok((desired, status == Some(RemoteConfigStatuses::Applying)))
 }
 

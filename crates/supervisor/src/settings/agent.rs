@@ -89,7 +89,7 @@ pub(super) fn parse(field: &Field<'_>) -> Result<(Agent, Mode), String> {
     Ok((agent, mode))
 }
 
-fn base_name(path: &str) -> String {
+pub(crate) fn base_name(path: &str) -> String {
     Path::new(path).file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
@@ -106,7 +106,11 @@ fn collector(field: &Field<'_>) -> Result<Collector, String> {
             "$OWN_TELEMETRY_CONFIG" => layers.push(Layer::OwnTelemetry),
             "$REMOTE_CONFIG" => layers.push(Layer::Remote),
             "$OPAMP_EXTENSION_CONFIG" => {}
-            source => layers.extend(local_config(&files, source)?.map(Layer::Local)),
+            source => {
+                let is_file = !source.starts_with("env:") && !source.starts_with("yaml:");
+                let path = is_file.then(|| source.strip_prefix("file:").unwrap_or(source).to_owned());
+                layers.push(Layer::Local { path, tree: local_config(&files, source)? });
+            }
         }
     }
     if !layers.iter().any(|layer| matches!(layer, Layer::OwnTelemetry)) {
@@ -157,6 +161,7 @@ fn generic(field: &Field<'_>) -> Result<Generic, String> {
     let health = field.get("health");
     Ok(Generic {
         files,
+        paths: paths.list()?,
         remote_files,
         validate: command(&field.get("validate"))?,
         health: health_check(&health)?,
