@@ -19,6 +19,7 @@ from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
 COLLECTOR = BIN / "collector"
+OWN_CAPABILITIES = ["io.muster.supervisor.validate", "io.muster.supervisor.metrics"]
 
 
 def faulty_collector(world):
@@ -309,10 +310,50 @@ exec {peers.our_agent_binary()} "$(grep -o 'ws://[^"]*' "$2")" --token "$MUSTER_
   --custom-capability {name} --component receivers/otlp""")
     agent = Supervised(world, {"agent": {"executable": stub}})
     agent.applies("receivers: {otlp: }")
-    equal(agent.latest("customCapabilities"), {"capabilities": [name]}, "capabilities")
+    equal(agent.latest("customCapabilities", lambda it: name in it["capabilities"]), {"capabilities": [name, *OWN_CAPABILITIES]}, "capabilities")
     message = {"capability": name, "type": "echo", "data": b64("hello")}
     agent.send(customMessage=message)
     equal(agent.latest("customMessage"), message, "the echo")
+
+
+def test_supervisor_rereads_local_files_on_restart_sighup_and_a_remote_configuration(world):
+    local = world.folder / "local.yaml"
+    agent = Supervised(world, {"agent": {"config_files": [NO_METRICS, str(local)]}}, start=False)
+    local.write_text(json.dumps(agent.pipeline.config("first")))
+    agent.start()
+    agent.pipeline.delivers("first")
+    for revision, trigger in [
+        ("restart", lambda: agent.send(command={})),
+        ("hangup", lambda: agent.child.signal(signal.SIGHUP)),
+        ("remote", lambda: agent.applies("exporters: {nop: }")),
+    ]:
+        local.write_text(json.dumps(agent.pipeline.config(revision)))
+        trigger()
+        agent.pipeline.delivers(revision)
+    local.write_text("receivers: [")
+    agent.applies("exporters: {nop/other: }")
+    agent.pipeline.delivers("remote")
+
+
+def test_supervisor_points_an_exporter_at_its_other_connection_and_reverts_a_bad_one(world):
+    agent = Supervised(world, {"capabilities": {"accepts_other_connection_settings": True}})
+    sink = Sink(world, "offered")
+    exporter = {"endpoint": "http://127.0.0.1:1", "compression": "none"}
+    pipelines = {"pipelines": {"logs": {"exporters": ["file", "otlp_http/out"]}}}
+    agent.applies(agent.pipeline.config("one", exporters={"otlp_http/out": exporter}, service=pipelines))
+
+    def offer(name, want, **settings):
+        agent.send(connectionSettings={"hash": b64(name), "otherConnections": {"otlp_http/out": settings}})
+        return agent.latest("connectionSettingsStatus", lambda it: it.get("lastConnectionSettingsHash") == b64(name) and want in it["status"])
+
+    offer("good", "APPLIED", destinationEndpoint=sink.url, headers=bearer("offered"))
+    agent.pipeline.delivers("one")
+    wait_for("an export with the offered token", lambda: "marker-" in sink.output.read_text())
+    check("qeue_size" in offer("bad", "FAILED", otherSettings={"sending_queue::qeue_size": "5"})["errorMessage"], "the cause")
+    agent.child.stop()
+    agent.start()
+    agent.pipeline.delivers("one")
+    equal((agent.storage / "muster/config/connections/otlp_http%2Fout/endpoint").read_text(), sink.url, "the file after a restart")
 
 
 def test_supervisor_runs_its_fallback_until_the_server_answers_and_reloads_with_hup(world):
