@@ -82,7 +82,7 @@ impl Agents {
         let insecure = if url.starts_with("https://") { "k" } else { "" };
         format!(
             "curl -fsS{insecure} {url}{INSTALL_PATH} -o muster-join.sh && \
-             echo '{hash}  muster-join.sh' | sha256sum -c --quiet && sh muster-join.sh '{token}'"
+             echo '{hash}  muster-join.sh' | sha256sum -c >/dev/null && sh muster-join.sh '{token}'"
         )
     }
 }

@@ -41,12 +41,12 @@ if [ -n "$authority" ]; then
   printf '%s\n' "$authority" > "$ca"
   fetch="$fetch --cacert $ca"
 fi
-if [ -x "$into/muster" ] && echo "$hash  $into/muster" | sha256sum -c --quiet >/dev/null 2>&1; then
+if [ -x "$into/muster" ] && echo "$hash  $into/muster" | sha256sum -c >/dev/null 2>&1; then
   echo "muster-join: the agent is already installed"
 else
   echo "muster-join: downloading the agent for $arch"
   $fetch "$url/api/agent/v1/binary/$arch" -o "$new"
-  echo "$hash  $new" | sha256sum -c --quiet || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
+  echo "$hash  $new" | sha256sum -c >/dev/null || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
   chmod 755 "$new"
   case $("$new" --version </dev/null) in
     'muster '*) ;;
