@@ -1,6 +1,6 @@
 //! The agent's part of ingress: it carries out certificate orders (REQ-10) and reports which backends netd's proxy uses.
 
-mod firewall;
+pub(crate) mod firewall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use host_drivers::netd;
 use host_proto::desired::Ingress;
 use host_proto::id::CertificateId;
-use host_proto::message::{IngressStatus, Intervals, Metrics, ToServer};
+use host_proto::message::{IngressStatus, Intervals, Metrics, ServiceTraffic, ToServer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -61,11 +61,15 @@ impl IngressTask {
 
 /// Adds the proxy's counters, and the ports that it could not have.
 pub(crate) async fn measure(options: &Options, metrics: &mut Metrics) {
+    (metrics.foreign_ports, metrics.ingress) = foreign_ports(options).await;
+}
+
+/// The TCP ports on which programs other than netd listen, and the proxy's counters.
+pub(crate) async fn foreign_ports(options: &Options) -> (Vec<u16>, Vec<ServiceTraffic>) {
     let listening = tokio::task::spawn_blocking(listening_ports).await.unwrap_or_default();
     let status = netd::Client::new(options.netd_socket()).status().await.unwrap_or_default();
     let own: BTreeSet<u16> = status.items.iter().filter_map(|it| Some(it.address?.port())).collect();
-    metrics.foreign_ports = listening.difference(&own).copied().collect();
-    metrics.ingress = status.ingress.traffic;
+    (listening.difference(&own).copied().collect(), status.ingress.traffic)
 }
 
 /// The kernel lists listening sockets (state 0A) first, so a busy host's connections are not read.

@@ -1,23 +1,28 @@
-//! Which images were pulled here for which release, and which of them go when the disk gets full (R43). An engine keeps no
-//! labels for images, so it is written down: what is not on the list was brought by somebody else and is never touched.
+//! Which images were pulled for which release and when builds ran, and what of that goes when the disk gets full (R43).
+//! An engine cannot label pulled images or cache records, so whatever is not on this list is never touched.
 
-use std::collections::BTreeSet;
+mod collector;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use host_drivers::docker::Engine;
-use host_drivers::facts;
+pub(crate) use collector::Collector;
+use host_drivers::docker::CacheRecord;
 use host_proto::DesiredState;
-use host_proto::desired::{DesiredRun, Gc, Image};
+use host_proto::desired::{DesiredRun, Gc, Image, ReplicaSpec};
+use host_proto::id::ReplicaId;
 use reconcile::Trouble;
 use reconcile::images::{Fullness, Used, garbage, pull_name};
 use serde::{Deserialize, Serialize};
 
 use crate::atomic;
 
-/// So many uses are remembered; the oldest are forgotten first, and their images stay.
+/// So many uses and builds are remembered; the oldest are forgotten first, and their images and cache stay.
 const MOST: usize = 4_096;
+/// Cache records that were last used within one such period are removed together.
+const CACHE_BATCH_MS: u64 = 5_000;
 
 /// The list, shared by those who add to it and those who clear up.
 #[derive(Debug, Clone)]
@@ -29,9 +34,13 @@ pub(crate) struct Images {
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct List {
-    /// What was pulled, by what it was pulled by.
+    /// Image IDs, because tags move. Older agents listed names.
     pulled: BTreeSet<String>,
+    /// The names by which each ID was pulled.
+    names: BTreeMap<String, BTreeSet<String>>,
     used: Vec<Used>,
+    /// When each build started and ended, in milliseconds since 1970.
+    builds: Vec<(u64, u64)>,
 }
 
 impl Images {
@@ -53,19 +62,33 @@ impl Images {
     }
 
     /// An image was pulled for a replica of ours. It is written down with its first use.
-    pub(crate) fn pulled(&self, image: &str) {
-        self.lock().pulled.insert(image.to_owned());
+    fn pulled(&self, id: &str, name: &str) {
+        let mut list = self.lock();
+        list.pulled.insert(id.to_owned());
+        list.names.entry(id.to_owned()).or_default().insert(name.to_owned());
     }
 
-    /// A state is in place: its replicas were made from these images. Writes, and only when one of them is new.
-    pub(crate) fn note(&self, state: &DesiredState, now_ms: u64) {
+    /// The cache records that were created between these times are ours.
+    fn built(&self, from_ms: u64, to_ms: u64) {
+        let mut list = self.lock();
+        list.builds.push((from_ms, to_ms));
+        let surplus = list.builds.len().saturating_sub(MOST);
+        list.builds.drain(..surplus);
+        self.save(&list);
+    }
+
+    /// The replicas of a state use the images with these IDs. Writes, and only when a use is new.
+    fn note(&self, state: &DesiredState, ids: &BTreeMap<&ReplicaId, &str>, now_ms: u64) {
         let mut list = self.lock();
         let before = list.used.len();
         let running = state
             .replicas
             .iter()
             .filter(|spec| matches!(spec.desired, DesiredRun::Running | DesiredRun::Job));
-        for (spec, image) in running.flat_map(|spec| names(&spec.image).map(|name| (spec, name))) {
+        let keys = |spec: &ReplicaSpec| {
+            names(&spec.image).into_iter().chain(ids.get(&spec.replica_id).map(|id| (*id).to_owned()))
+        };
+        for (spec, image) in running.flat_map(|spec| keys(spec).map(move |key| (spec, key))) {
             let same = |used: &&Used| used.image == image && used.release_id == spec.release_id;
             if !list.pulled.contains(&image) || list.used.iter().any(|used| same(&used)) {
                 continue;
@@ -76,7 +99,10 @@ impl Images {
         let new = list.used.len() > before;
         let surplus = list.used.len().saturating_sub(MOST);
         for used in list.used.drain(..surplus).collect::<Vec<_>>() {
-            list.pulled.remove(&used.image);
+            if list.used.iter().all(|it| it.image != used.image) {
+                list.pulled.remove(&used.image);
+                list.names.remove(&used.image);
+            }
         }
         if new {
             self.save(&list);
@@ -84,7 +110,7 @@ impl Images {
     }
 
     /// Removes what nobody needs, the longest unused first, until the disk has room again; how many went.
-    pub(crate) async fn sweep(
+    async fn sweep(
         &self,
         (gc, needed): (Gc, BTreeSet<String>),
         now_ms: u64,
@@ -94,10 +120,11 @@ impl Images {
         let chosen = garbage(&gc, &self.lock().used, &needed, full, now_ms);
         let mut gone = 0;
         for image in chosen {
-            if shelf.fullness().is_none_or(|now| now.bytes_pct.max(now.inodes_pct) < gc.disk_low_pct) {
+            if !is_above(shelf, gc.disk_low_pct) {
                 break;
             }
-            match shelf.remove(&image).await {
+            let names = self.lock().names.get(&image).cloned().unwrap_or_else(|| [image.clone()].into());
+            match shelf.remove(&image, &names).await {
                 Ok(()) => {
                     tracing::info!("removed unused image {image}: disk usage was {} %", full.bytes_pct);
                     self.forget(&image);
@@ -110,9 +137,40 @@ impl Images {
         gone
     }
 
+    /// Removes the cache of our builds, the longest unused first, until the disk has room again.
+    async fn sweep_cache(&self, gc: Gc, now_ms: u64, shelf: &mut impl Shelf) -> Result<(), Trouble> {
+        let builds = self.lock().builds.clone();
+        if builds.is_empty() || !is_above(shelf, gc.disk_low_pct) {
+            return Ok(());
+        }
+        let made = |(from, to): &(u64, u64), record: &CacheRecord| (*from..=*to).contains(&record.created_ms);
+        let mut records = shelf.cache().await?;
+        records.retain(|record| builds.iter().any(|build| made(build, record)));
+        self.lock().builds.retain(|it| !builds.contains(it) || records.iter().any(|record| made(it, record)));
+        records.retain(|it| now_ms.saturating_sub(it.used_ms) >= gc.min_age_ms);
+        records.sort_by_key(|it| it.used_ms);
+        // A record stays while a newer one builds on it, so it is named again with the next batch.
+        let mut due = Vec::new();
+        let mut gone = 0;
+        for batch in records.chunk_by(|a, b| a.used_ms / CACHE_BATCH_MS == b.used_ms / CACHE_BATCH_MS) {
+            due.extend(batch.iter().map(|it| it.id.clone()));
+            let removed = shelf.remove_cache(&due).await?;
+            due.retain(|id| !removed.contains(id));
+            gone += removed.len();
+            if !is_above(shelf, gc.disk_low_pct) {
+                break;
+            }
+        }
+        if gone > 0 {
+            tracing::info!("removed {gone} build cache records to free disk space");
+        }
+        Ok(())
+    }
+
     fn forget(&self, image: &str) {
         let mut list = self.lock();
         list.pulled.remove(image);
+        list.names.remove(image);
         list.used.retain(|used| used.image != image);
         self.save(&list);
     }
@@ -131,34 +189,31 @@ impl Images {
     }
 }
 
-/// Where images lie.
-pub(crate) trait Shelf: Send {
+/// Where images and the build cache are stored.
+trait Shelf: Send {
     /// How full its disk is; `None` when that cannot be seen.
     fn fullness(&mut self) -> Option<Fullness>;
 
-    /// Removes an image that nothing uses.
-    fn remove(&mut self, image: &str) -> impl Future<Output = Result<(), Trouble>> + Send;
+    /// Removes an image that nothing uses and that was pulled by these names.
+    fn remove(
+        &mut self,
+        image: &str,
+        names: &BTreeSet<String>,
+    ) -> impl Future<Output = Result<(), Trouble>> + Send;
+
+    /// Lists the whole build cache.
+    fn cache(&mut self) -> impl Future<Output = Result<Vec<CacheRecord>, Trouble>> + Send;
+
+    /// Removes those of these cache records that nothing needs, and returns their IDs.
+    fn remove_cache(&mut self, ids: &[String]) -> impl Future<Output = Result<Vec<String>, Trouble>> + Send;
 }
 
-/// Those of an engine.
-pub(crate) struct EngineShelf {
-    pub(crate) engine: Arc<Engine>,
-    /// Where it keeps them.
-    pub(crate) root: PathBuf,
-}
-
-impl Shelf for EngineShelf {
-    fn fullness(&mut self) -> Option<Fullness> {
-        facts::fullness(&self.root)
-    }
-
-    async fn remove(&mut self, image: &str) -> Result<(), Trouble> {
-        self.engine.remove_image(image).await
-    }
+fn is_above(shelf: &mut impl Shelf, percent: u8) -> bool {
+    shelf.fullness().is_some_and(|it| it.bytes_pct.max(it.inodes_pct) >= percent)
 }
 
 /// The images of a state, whatever its replicas shall do.
-pub(crate) fn needed(state: &DesiredState) -> BTreeSet<String> {
+fn needed(state: &DesiredState) -> BTreeSet<String> {
     state.replicas.iter().flat_map(|spec| names(&spec.image)).collect()
 }
 

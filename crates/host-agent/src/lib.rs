@@ -11,6 +11,7 @@ pub mod boot;
 pub mod cache;
 mod clock;
 mod dial;
+pub mod doctor;
 mod domains;
 mod handles;
 mod hostlog;

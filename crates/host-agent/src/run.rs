@@ -22,7 +22,7 @@ use crate::domains::IngressTask;
 use crate::handles::{LinkHandle, Snapshot, ToLink, Told};
 use crate::hostlog::{About, HostLog};
 use crate::identity::{Identity, IdentityError, Joined};
-use crate::images::Images;
+use crate::images::{Collector, Images};
 use crate::link::{self, Link, Machine, chain};
 use crate::logs::{self, Logs};
 use crate::net::Net;
@@ -136,13 +136,14 @@ impl Start {
         let (see, seen) = watch::channel(Snapshot::default());
         let (share, engine) = watch::channel(None);
         let (connect, online) = watch::channel(None);
+        let collector = Collector::new(Images::open(options.images()), seen.clone());
         let worker = Worker::new(worker::Parts {
             engines: Engines::new(&options, self.joined.host_id.clone(), share),
             net: Net::new(&options, self.range, self.log.clone()),
             clock,
             log: self.log.clone(),
             status: status.clone(),
-            images: Images::open(options.images()),
+            collector: collector.clone(),
             link: handle.clone(),
             seen: see,
             cached: self.cached.as_ref().map(usable),
@@ -180,7 +181,7 @@ impl Start {
             status: status.clone(),
             worker: to_worker,
             requests,
-            tasks: tasks::start(tasks::Host::new(&options, &parts)),
+            tasks: tasks::start(tasks::Host::new(&options, &parts, collector)),
             online: connect,
             ingress,
             seen,

@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::log::Log;
 use crate::handles::{LinkHandle, Snapshot};
+use crate::images::Collector;
 use crate::options::{Options, private_folder};
 
 /// How long the record of a task outlives its last change.
@@ -38,15 +39,17 @@ pub(crate) struct Host {
     engine: watch::Receiver<Option<Arc<Engine>>>,
     seen: watch::Receiver<Snapshot>,
     link: LinkHandle,
+    collector: Collector,
 }
 
 impl Host {
-    pub(crate) fn new(options: &Arc<Options>, logs: &crate::logs::Parts) -> Self {
+    pub(crate) fn new(options: &Arc<Options>, logs: &crate::logs::Parts, collector: Collector) -> Self {
         Self {
             options: options.clone(),
             engine: logs.engine.clone(),
             seen: logs.seen.clone(),
             link: logs.link.clone(),
+            collector,
         }
     }
 }

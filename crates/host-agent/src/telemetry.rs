@@ -2,7 +2,7 @@
 //! one (REQ-8), and the host's own last lines, at once for a step of a deployment (REQ-9). All of it can be dropped; the
 //! lines are sent again on the next connection.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,13 +97,11 @@ impl Telemetry {
 
 /// Reads the counters; takes some milliseconds.
 fn measure(options: &Options, seen: &Snapshot, seq: u64, connects: u64) -> Metrics {
-    let mut places = vec![Path::new("/"), options.data_dir.as_path()];
-    let root = seen.docker.as_ref().map(|docker| docker.root_dir.as_str()).filter(|root| !root.is_empty());
-    places.extend(root.map(Path::new));
+    let places = host_drivers::facts::places(seen.docker.as_ref(), &options.data_dir);
     Metrics {
         seq,
         at: wall(),
-        host: metrics::host(&places),
+        host: metrics::host(&places.iter().map(PathBuf::as_path).collect::<Vec<_>>()),
         mesh: None,
         engine: EngineMetrics {
             containers: seen.containers,

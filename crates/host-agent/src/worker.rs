@@ -25,7 +25,7 @@ use tokio::task::{self, AbortHandle, JoinError, JoinSet};
 use crate::clock::Clock;
 use crate::handles::{Kept, LinkHandle, Snapshot, ToLink, ToWorker, Told};
 use crate::hostlog::{About, HostLog};
-use crate::images::Images;
+use crate::images::Collector;
 use crate::net::Net;
 use crate::report::Reporter;
 use crate::status::StatusFile;
@@ -45,7 +45,7 @@ pub(crate) struct Parts {
     pub(crate) clock: Clock,
     pub(crate) log: HostLog,
     pub(crate) status: StatusFile,
-    pub(crate) images: Images,
+    pub(crate) collector: Collector,
     pub(crate) link: LinkHandle,
     pub(crate) seen: watch::Sender<Snapshot>,
     /// What the cache held.
@@ -304,9 +304,6 @@ impl Worker {
             }
         };
         let succeeded = done.result.is_ok();
-        if let (true, Item::Image(image)) = (succeeded, &done.item) {
-            self.parts.images.pulled(image);
-        }
         let is_network = matches!(done.item, Item::Network(_) | Item::Volume(_));
         // What failed may have missed a network or volume that was taken away a moment ago.
         self.look.lists |= is_network || !succeeded;

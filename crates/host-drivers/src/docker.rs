@@ -5,6 +5,7 @@ mod apply;
 mod completion;
 mod connect;
 mod create;
+mod credential_helper;
 pub mod events;
 pub mod exec;
 mod foreign;
@@ -18,6 +19,7 @@ mod observe;
 mod pull;
 mod spec;
 mod status;
+mod storage;
 mod timestamp;
 mod trouble;
 mod tunnel;
@@ -34,6 +36,7 @@ use reconcile::{Container, ContainerState};
 pub use connect::{ApiVersion, EngineInfo};
 pub use observe::{Look, Observer};
 pub use pull::BuiltInRegistry;
+pub use storage::{CacheRecord, StoredImage};
 
 /// What an engine is used with.
 #[derive(Debug, Clone)]
@@ -84,6 +87,8 @@ pub struct Engine {
     restart_policies: Mutex<HashMap<String, String>>,
     /// Compose containers that were started again after a failed adoption.
     resumed: Mutex<BTreeSet<String>>,
+    /// What the engine warned of when it created a container, by id.
+    warnings: Mutex<HashMap<String, String>>,
 }
 
 impl Engine {
@@ -125,6 +130,10 @@ impl Engine {
 
     fn starts(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.started.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn warnings(&self) -> MutexGuard<'_, HashMap<String, String>> {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn remembered_image(&self, name: &str) -> Option<LocalImage> {

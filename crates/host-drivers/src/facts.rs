@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use host_proto::mesh::{MAX_MTU, MIN_MTU, OVERHEAD};
 use host_proto::message::{Disk, DockerFacts, Facts, WireGuardFacts};
@@ -22,9 +22,7 @@ const INNER: [&str; 6] = ["docker", "br-", "veth", "mst", "virbr", "cni"];
 pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
     let addresses = addresses();
     let (public, private) = addresses.into_iter().partition(is_public);
-    let root = docker.as_ref().map(|facts| facts.root_dir.clone()).filter(|root| !root.is_empty());
-    let mut places = BTreeSet::from(["/".to_owned(), data.to_string_lossy().into_owned()]);
-    places.extend(root);
+    let disk = disks(&places(docker.as_ref(), data));
     let system = uname().ok();
     let said = |word: Option<&OsStr>| word.map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
     Facts {
@@ -35,7 +33,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         cpu_count: std::thread::available_parallelism()
             .map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
         memory_bytes: crate::metrics::memory_total(),
-        disk: disks(&places),
+        disk,
         docker,
         wg: Some(wireguard()),
         public_ips: public,
@@ -44,6 +42,14 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         ingress: true,
         wait_for_server: true,
     }
+}
+
+/// The directories whose file systems matter, with symbolic links resolved.
+pub fn places(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf> {
+    let engine =
+        docker.into_iter().flat_map(|it| [it.root_dir.as_str(), it.image_dir()]).filter(|it| !it.is_empty());
+    let all = [Path::new("/"), data].into_iter().chain(engine.map(Path::new));
+    all.map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned())).collect()
 }
 
 /// Any interface with an address may lead to a peer, so the smallest MTU counts.
@@ -69,12 +75,12 @@ fn os_release(text: &str) -> String {
 }
 
 /// The file systems that these places lie on, each once.
-fn disks(places: &BTreeSet<String>) -> Vec<Disk> {
+fn disks(places: &[PathBuf]) -> Vec<Disk> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let mut seen = BTreeSet::new();
     let mut disks = Vec::new();
     for place in places {
-        let Some((mount, fs)) = mount_of(&mounts, place) else { continue };
+        let Some((mount, fs)) = mount_of(&mounts, &place.to_string_lossy()) else { continue };
         if let (true, Ok(found)) = (seen.insert(mount.clone()), statvfs(mount.as_str())) {
             let unit = found.fragment_size();
             disks.push(Disk {
@@ -86,6 +92,11 @@ fn disks(places: &BTreeSet<String>) -> Vec<Disk> {
         }
     }
     disks
+}
+
+/// Free space on the file system of a path.
+pub fn free_bytes(path: &Path) -> Option<u64> {
+    statvfs(path).ok().map(|found| found.blocks_available() * found.fragment_size())
 }
 
 /// How full the file system of a path is, in percent of what its users may take; `None` when there is no such path.

@@ -14,7 +14,6 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::{SysconfVar, sysconf};
 use procfs_core::process::{Stat, Status};
 use procfs_core::{FromRead, LoadAverage, Meminfo};
-use reconcile::images::Fullness;
 use reconcile::{Actual, ContainerState};
 
 use crate::facts::mount_of;
@@ -77,18 +76,6 @@ fn replica(id: &ReplicaId, container: &str, pid: u32) -> Option<ReplicaMetrics> 
     })
 }
 
-/// How full the file system of a directory is.
-pub fn fullness(place: &Path) -> Option<Fullness> {
-    let found = statvfs(place).ok()?;
-    let used = |all: u64, free: u64| {
-        let pct = all.saturating_sub(free).saturating_mul(100).checked_div(all).unwrap_or_default();
-        u8::try_from(pct.min(100)).unwrap_or(100)
-    };
-    let (blocks, free) = (found.blocks(), found.blocks_available());
-    let (files, files_free) = (found.files(), found.files_available());
-    Some(Fullness { bytes_pct: used(blocks, free), inodes_pct: used(files, files_free) })
-}
-
 fn disks(places: &[&Path]) -> Vec<DiskMetrics> {
     let mounts = text("/proc/self/mounts");
     let mut seen = BTreeSet::new();
@@ -148,6 +135,6 @@ mod tests {
         assert!(metrics.cpu_total_us > metrics.cpu_busy_us && metrics.mem_total_bytes > 0);
         assert!(!metrics.disk.is_empty());
         assert!(agent().rss_bytes > 0);
-        assert!(fullness(Path::new("/")).is_some());
+        assert!(crate::facts::fullness(Path::new("/")).is_some());
     }
 }

@@ -1,5 +1,6 @@
 //! In-memory state of hosts: their connections and latest reports. Everything durable is in the store.
 
+pub(crate) mod disks;
 pub(crate) mod known;
 mod mesh;
 mod outages;

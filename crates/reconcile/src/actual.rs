@@ -239,4 +239,6 @@ pub struct Details {
     pub last_log_lines: Vec<String>,
     /// What its image reference resolved to.
     pub resolved_image: Option<ResolvedImage>,
+    /// What the engine warned of when it created the container, such as a limit that it discarded.
+    pub warning: Option<String>,
 }

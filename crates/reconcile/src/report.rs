@@ -149,7 +149,7 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         warning: spec.and_then(|spec| {
             let second_writer =
                 sight.desired.filter(|_| runs).and_then(|it| writers::warning(it, sight.actual, spec));
-            second_writer.or_else(|| crate::uploads::warning(sight.actual, spec))
+            second_writer.or_else(|| crate::uploads::warning(sight.actual, spec)).or(details.warning)
         }),
     }
 }

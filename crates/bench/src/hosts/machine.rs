@@ -82,6 +82,7 @@ fn facts(name: &str) -> Facts {
             live_restore: true,
             root_dir: "/var/lib/docker".to_owned(),
             host_access: Some(false),
+            ..DockerFacts::default()
         }),
         virtualization: "kvm".to_owned(),
         ingress: false,

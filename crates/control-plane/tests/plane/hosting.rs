@@ -3,7 +3,7 @@
 use host_proto::ToServer;
 use host_proto::desired::{Section, VolumeState};
 use host_proto::message::{
-    DockerFacts, EngineMetrics, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, Metrics,
+    DiskMetrics, DockerFacts, EngineMetrics, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, Metrics,
 };
 use host_proto::report::{ItemResult, ItemState};
 use reqwest::StatusCode;
@@ -194,6 +194,45 @@ fn measured(version: Option<&str>) -> ToServer {
     let facts = version.map(|it| DockerFacts { version: it.to_owned(), ..DockerFacts::default() });
     let engine = EngineMetrics { containers: 0, up: facts.is_some(), facts };
     ToServer::Metrics(Box::new(Metrics { engine, ..Metrics::default() }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_disk_of_the_images_is_shown_and_its_warning_comes_and_goes_while_the_host_stays_connected() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let mut host = api.sim_host("h1").await;
+    let facts = DockerFacts {
+        root_dir: "/var/lib/docker".to_owned(),
+        containerd_root: Some("/srv/containerd".to_owned()),
+        ..DockerFacts::default()
+    };
+    let disk = |mount: &str, total_bytes, free_bytes, inodes_free| DiskMetrics {
+        mount: mount.to_owned(),
+        total_bytes,
+        free_bytes,
+        inodes_total: 100,
+        inodes_free,
+    };
+    let rounds: [(u64, u64, &[&str]); 3] = [
+        (100 << 20, 50, &["only 0.1 GiB of /srv is free"]),
+        (1 << 30, 50, &[]),
+        (900 << 20, 2, &["/srv is nearly out of inodes"]),
+    ];
+    for (free, inodes, expected) in rounds {
+        let engine = EngineMetrics { containers: 0, up: true, facts: Some(facts.clone()) };
+        let mut metrics = Metrics { engine, ..Metrics::default() };
+        metrics.host.disk = vec![disk("/", 90 << 30, 80 << 30, 50), disk("/srv", 2 << 30, free, inodes)];
+        host.say(ToServer::Metrics(Box::new(metrics))).await;
+        let shown = found("the free space", async || {
+            let (_, host) = api.call("GET", "/hosts/h1", None).await;
+            (host["disk_free_bytes"] == free).then_some(host)
+        })
+        .await;
+        let problems = shown["problems"].as_array().unwrap().iter().filter_map(Value::as_str);
+        assert_eq!(problems.filter(|it| it.contains("/srv")).collect::<Vec<_>>(), expected);
+    }
+    world.stop().await;
 }
 
 /// The host, once its engine is this version, or none that answers.

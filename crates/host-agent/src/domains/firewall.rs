@@ -12,9 +12,7 @@ pub(super) async fn explain(
     mut result: Result<CertIssued, CertFailed>,
     ports: [u16; 2],
 ) -> Result<CertIssued, CertFailed> {
-    let (ufw, firewalld) =
-        tokio::join!(output("ufw", &["status", "verbose"]), output("firewall-cmd", &["--list-all"]));
-    if let Some(hint) = hint(&ufw, &firewalld, ports) {
+    if let Some(hint) = find(ports).await {
         tracing::warn!("{hint}");
         if let Err(failure) = &mut result
             && failure.code != CertFailure::RateLimited
@@ -23,6 +21,13 @@ pub(super) async fn explain(
         }
     }
     result
+}
+
+/// The firewall that closes one of these ports, and the command that opens it.
+pub(crate) async fn find(ports: [u16; 2]) -> Option<String> {
+    let (ufw, firewalld) =
+        tokio::join!(output("ufw", &["status", "verbose"]), output("firewall-cmd", &["--list-all"]));
+    hint(&ufw, &firewalld, ports)
 }
 
 /// Empty if the program is missing or fails.

@@ -24,6 +24,7 @@ struct Disk {
     seen: Vec<u8>,
     asked: Vec<String>,
     in_use: bool,
+    cache: Vec<CacheRecord>,
 }
 
 impl Disk {
@@ -37,10 +38,19 @@ impl Shelf for Disk {
         (!self.seen.is_empty()).then(|| Fullness { bytes_pct: self.seen.remove(0), inodes_pct: 1 })
     }
 
-    async fn remove(&mut self, image: &str) -> Result<(), Trouble> {
+    async fn remove(&mut self, image: &str, _: &BTreeSet<String>) -> Result<(), Trouble> {
         self.asked.push(image.to_owned());
         let trouble = || Trouble { text: "in use".to_owned(), kind: reconcile::TroubleKind::Retry };
         if self.in_use { Err(trouble()) } else { Ok(()) }
+    }
+
+    async fn cache(&mut self) -> Result<Vec<CacheRecord>, Trouble> {
+        Ok(self.cache.clone())
+    }
+
+    async fn remove_cache(&mut self, ids: &[String]) -> Result<Vec<String>, Trouble> {
+        self.asked.extend_from_slice(ids);
+        Ok(ids.to_vec())
     }
 }
 
@@ -50,9 +60,9 @@ fn five_releases(path: PathBuf) -> Images {
     for number in 0..5 {
         let image = format!("app:{number}");
         if number > 0 {
-            images.pulled(&image);
+            images.pulled(&image, &image);
         }
-        images.note(&state(&[(&image, number)]), number * 60_000);
+        images.note(&state(&[(&image, number)]), &BTreeMap::new(), number * 60_000);
     }
     images
 }
@@ -93,15 +103,51 @@ async fn h52_an_image_that_something_uses_stays_and_is_tried_again() {
     }
 }
 
+#[tokio::test]
+async fn the_images_that_a_moving_tag_displaced_go_and_those_of_the_last_releases_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let images = Images::open(folder.path().join("images.json"));
+    for number in 0..5 {
+        let (id, state) = (format!("sha256:{number}"), state(&[("app:latest", number)]));
+        images.pulled(&id, "app:latest");
+        images.note(&state, &[(&state.replicas[0].replica_id, id.as_str())].into(), number);
+    }
+    let mut disk = Disk::of(&[95; 9]);
+    images.sweep((Gc::default(), needed(&state(&[("app:latest", 4)]))), LATE, &mut disk).await;
+    assert_eq!(disk.asked, ["sha256:0", "sha256:1"]);
+}
+
+#[tokio::test]
+async fn only_the_cache_of_our_builds_goes_the_longest_unused_first_until_there_is_room() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("images.json");
+    for start in [100, 300, 500] {
+        Images::open(path.clone()).built(start, start + 50);
+    }
+    let images = Images::open(path);
+    let records = [("base", 110, 60_000), ("theirs", 200, 200), ("old", 310, 310), ("young", 320, LATE)];
+    let cache =
+        records.map(|(id, created_ms, used_ms)| CacheRecord { id: id.to_owned(), created_ms, used_ms });
+    let removed = async |seen: &[u8]| {
+        let mut disk = Disk { cache: cache.to_vec(), ..Disk::of(seen) };
+        images.sweep_cache(Gc::default(), LATE, &mut disk).await.unwrap();
+        disk.asked
+    };
+    assert_eq!(removed(&[69]).await, [""; 0]);
+    assert_eq!(removed(&[95, 69]).await, ["old"]);
+    assert_eq!(removed(&[95; 9]).await, ["old", "base"]);
+    assert_eq!(images.lock().builds, [(100, 150), (300, 350)], "a build without records is forgotten");
+}
+
 #[test]
 fn a_state_that_is_in_place_already_writes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("images.json");
     let images = five_releases(path.clone());
     std::fs::remove_file(&path).unwrap();
-    images.note(&state(&[("app:4", 4), ("app:4", 4)]), LATE);
+    images.note(&state(&[("app:4", 4), ("app:4", 4)]), &BTreeMap::new(), LATE);
     assert!(!path.exists(), "it was written");
-    images.note(&state(&[("app:4", 5)]), LATE);
+    images.note(&state(&[("app:4", 5)]), &BTreeMap::new(), LATE);
     assert!(path.exists());
 }
 
@@ -112,7 +158,7 @@ fn a_list_that_cannot_be_read_is_begun_anew() {
     std::fs::write(&path, "{").unwrap();
     let images = Images::open(path);
     assert!(images.lock().pulled.is_empty());
-    images.pulled("app:1");
-    images.note(&state(&[("app:1", 1)]), LATE);
+    images.pulled("app:1", "app:1");
+    images.note(&state(&[("app:1", 1)]), &BTreeMap::new(), LATE);
     assert!(Images::open(images.path.clone()).lock().pulled.contains("app:1"));
 }

@@ -108,7 +108,7 @@ async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path)
     }
     let context = context(task, &recipe.context, work.join("context")).await?;
     arguments.extend([format!("--tag={image}"), "--".to_owned(), context]);
-    docker.run("build", &arguments).await?;
+    task.host.collector.building(&task.engine().await, docker.run("build", &arguments)).await?;
     let pushed = push(&docker, &image, if is_built_in { RESULT_WAIT } else { EXTERNAL_PUSH_WAIT }).await;
     // The layers stay in the build cache.
     let _ = docker.command().args(["rmi", "--", &image]).output().await;

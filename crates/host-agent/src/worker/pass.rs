@@ -1,7 +1,6 @@
 //! One pass: look, plan, begin what is to be done, phase by phase, and say how it ended.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +20,6 @@ use tokio::task::AbortHandle;
 use super::{Done, LISTS_EVERY, Running, SWEEP_EVERY, Worker};
 use crate::handles::Snapshot;
 use crate::hostlog::{About, HostLog};
-use crate::images::{EngineShelf, needed};
 use crate::report::Pass;
 
 /// So many passes in a row that changed something begin at once.
@@ -166,7 +164,7 @@ impl Worker {
                 };
                 let item = step.item.clone();
                 self.memory.begin(&item);
-                let task = begin(&mut self.steps, &self.parts.engines, self.wanted.as_ref(), step);
+                let task = begin(&mut self.steps, &self.parts, self.wanted.as_ref(), step);
                 self.under_way.insert(task.id(), (item, task));
             }
             if !running.run.is_over(phase) {
@@ -291,7 +289,7 @@ impl Worker {
         if !wanted.fresh {
             return;
         }
-        self.keep_images(&state);
+        self.keep_images();
         let pass = Pass {
             state: &state,
             items,
@@ -311,23 +309,18 @@ impl Worker {
     }
 
     /// What runs is written down, and every now and then images that nobody needs make room (R43).
-    fn keep_images(&mut self, state: &Arc<DesiredState>) {
+    fn keep_images(&mut self) {
         let now = self.parts.clock.now();
         let due = now >= self.next_sweep;
-        let (Some(hands), Some(info)) = (self.parts.engines.hands(), &self.parts.engines.info) else {
-            return;
-        };
+        let Some(hands) = self.parts.engines.hands() else { return };
         if due {
             self.next_sweep = now + SWEEP_EVERY;
         }
-        let (images, state) = (self.parts.images.clone(), state.clone());
-        let mut shelf = EngineShelf { engine: hands.engine, root: PathBuf::from(&info.facts.root_dir) };
-        let now_ms = crate::clock::wall_us() / 1_000;
+        let collector = self.parts.collector.clone();
         tokio::spawn(async move {
-            let (list, noted) = (images.clone(), state.clone());
-            let written = tokio::task::spawn_blocking(move || list.note(&noted, now_ms)).await;
-            if due && written.is_ok() {
-                images.sweep((state.gc, needed(&state)), now_ms, &mut shelf).await;
+            collector.note().await;
+            if due {
+                collector.collect(&hands.engine, |gc| gc).await;
             }
         });
     }
@@ -424,16 +417,22 @@ fn see(
 /// Does a step in a task of its own.
 fn begin(
     steps: &mut tokio::task::JoinSet<Done>,
-    engines: &super::Engines,
+    parts: &super::Parts,
     wanted: Option<&super::Wanted>,
     step: Step,
 ) -> AbortHandle {
-    let hands = engines.hands();
+    let (hands, collector) = (parts.engines.hands(), parts.collector.clone());
     let state = wanted.map(|wanted| wanted.state.clone());
     let words = step.actions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     steps.spawn(async move {
         let result = match (hands, &state) {
-            (Some(hands), Some(state)) => hands.carry_out(&step, state).await,
+            (Some(hands), Some(state)) => {
+                let work = hands.carry_out(&step, state);
+                match &step.item {
+                    Item::Image(name) => collector.pulling(&hands.engine, (name, state), work).await,
+                    _ => work.await,
+                }
+            }
             _ => Err(reconcile::Trouble {
                 text: "the engine is not responding".to_owned(),
                 kind: reconcile::TroubleKind::Unavailable,

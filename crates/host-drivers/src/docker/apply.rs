@@ -123,6 +123,9 @@ impl Engine {
         };
         let call = self.docker.create_container(Some(options), body);
         let made = within(LIMIT, "create container", call).await?;
+        if !made.warnings.is_empty() {
+            self.warnings().insert(made.id.clone(), format!("Docker warns: {}", made.warnings.join(" ")));
+        }
         for (network, end) in more {
             if let Err(trouble) = self.attach(&made.id, &network, end).await {
                 let _ = self.remove(&made.id, true).await;
@@ -159,6 +162,7 @@ impl Engine {
     }
 
     async fn remove(&self, container: &str, force: bool) -> Result<(), Trouble> {
+        self.warnings().remove(container);
         // Anonymous volumes stay: the next replica inherits them.
         let options = RemoveContainerOptions { force, v: false, ..RemoveContainerOptions::default() };
         let call = self.docker.remove_container(container, Some(options));

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
 use host_proto::message::DockerFacts;
 use reconcile::{Trouble, TroubleKind};
@@ -81,6 +82,35 @@ pub struct EngineInfo {
     pub facts: DockerFacts,
     /// Containers, foreign ones too.
     pub containers: u64,
+    /// Such as `name=rootless` and `name=selinux`.
+    pub security_options: Vec<String>,
+    /// The resource limits that the kernel cannot enforce.
+    pub unsupported_limits: Vec<&'static str>,
+}
+
+impl EngineInfo {
+    /// The part that the engine's `/info` tells.
+    pub fn of(info: SystemInfo) -> Self {
+        let limits =
+            [("memory", info.memory_limit), ("CPU", info.cpu_cfs_quota), ("process", info.pids_limit)];
+        let facts = DockerFacts {
+            storage_driver: info.driver.unwrap_or_default(),
+            firewall_backend: info
+                .firewall_backend
+                .and_then(|backend| backend.driver)
+                .unwrap_or_else(|| "iptables".to_owned()),
+            cgroup_version: info.cgroup_version.map(|version| version.to_string()).unwrap_or_default(),
+            live_restore: info.live_restore_enabled.unwrap_or_default(),
+            root_dir: info.docker_root_dir.unwrap_or_default(),
+            ..DockerFacts::default()
+        };
+        Self {
+            facts,
+            containers: info.containers.and_then(|count| u64::try_from(count).ok()).unwrap_or_default(),
+            security_options: info.security_options.unwrap_or_default(),
+            unsupported_limits: limits.iter().filter(|it| it.1 == Some(false)).map(|it| it.0).collect(),
+        }
+    }
 }
 
 impl Engine {
@@ -112,6 +142,7 @@ impl Engine {
             held: Mutex::default(),
             restart_policies: Default::default(),
             resumed: Default::default(),
+            warnings: Mutex::default(),
         })
     }
 
@@ -119,24 +150,17 @@ impl Engine {
     pub async fn info(&self) -> Result<EngineInfo, Trouble> {
         let version = within(QUICK, "version", self.docker.version()).await?;
         let info = within(QUICK, "info", self.docker.info()).await?;
-        let cgroup = info.cgroup_version.map(|version| version.to_string()).unwrap_or_default();
+        let containerd_root = super::storage::containerd_root(&info).await;
+        let info = EngineInfo::of(info);
         let facts = DockerFacts {
             version: version.version.unwrap_or_default(),
             api_min: version.min_api_version.unwrap_or_default(),
             api_max: version.api_version.unwrap_or_default(),
             api: self.api.to_string(),
-            storage_driver: info.driver.unwrap_or_default(),
-            firewall_backend: info
-                .firewall_backend
-                .and_then(|backend| backend.driver)
-                .unwrap_or_else(|| "iptables".to_owned()),
-            cgroup_version: cgroup,
-            live_restore: info.live_restore_enabled.unwrap_or_default(),
-            host_access: None,
-            root_dir: info.docker_root_dir.unwrap_or_default(),
+            containerd_root: containerd_root.map(|it| it.to_string_lossy().into_owned()),
+            ..info.facts
         };
-        let containers = info.containers.and_then(|count| u64::try_from(count).ok()).unwrap_or_default();
-        Ok(EngineInfo { facts, containers })
+        Ok(EngineInfo { facts, ..info })
     }
 }
 

@@ -29,7 +29,8 @@ impl Engine {
         let runs = running(&found);
         let reference = found.config.as_ref().and_then(|it| it.image.clone()).unwrap_or_default();
         let completed = self.track_completion(&container.id, &found).await?;
-        let mut details = Details { completed, ..details(found) };
+        let warning = self.warnings().get(&container.id).cloned();
+        let mut details = Details { completed, warning, ..details(found) };
         if failed(container, &details) {
             let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
             details.last_log_lines =
@@ -84,6 +85,7 @@ fn details(found: ContainerInspectResponse) -> Details {
         pid: state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid != 0),
         last_log_lines: Vec::new(),
         resolved_image: None,
+        warning: None,
     }
 }
 

@@ -14,8 +14,8 @@ use host_proto::task::BUILT_IN_REGISTRY;
 use reconcile::Trouble;
 use reconcile::images::{Reference, pull_name};
 
-use super::Engine;
 use super::trouble::{of, retry, status_of, within};
+use super::{Engine, credential_helper};
 
 const LOOK: Duration = Duration::from_secs(10);
 const REMOVE: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ impl Engine {
     }
 
     /// An image name with the real address of the built-in registry.
-    fn engine_name(&self, name: &str) -> String {
+    pub(super) fn engine_name(&self, name: &str) -> String {
         let path = name.strip_prefix(BUILT_IN_REGISTRY).filter(|it| it.starts_with('/'));
         let real = path.and_then(|path| Some(self.registry.as_ref()?.credential().ok()?.registry + path));
         real.unwrap_or_else(|| name.to_owned())
@@ -97,8 +97,14 @@ impl Engine {
             platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
-        let credentials =
+        let stored =
             credentials(&self.with_own_credential(registry, &reference.registry)?, &reference.registry);
+        let found = match stored {
+            Some(stored) => Ok(Some(stored)),
+            None => credential_helper::credentials(&reference.registry).await,
+        };
+        // A broken helper must not stop the pull of a public image.
+        let credentials = found.clone().unwrap_or_default();
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));
         let all = async {
             loop {
@@ -110,7 +116,10 @@ impl Engine {
             }
         };
         match tokio::time::timeout(WHOLE, all).await {
-            Ok(outcome) => outcome,
+            Ok(outcome) => outcome.map_err(|trouble| match found {
+                Err(helper) => Trouble { text: format!("{}; {helper}", trouble.text), ..trouble },
+                Ok(_) => trouble,
+            }),
             Err(_) => Err(retry(format!("pull: timed out after {} s", WHOLE.as_secs()))),
         }
     }

@@ -173,10 +173,20 @@ pub struct DockerFacts {
     pub live_restore: bool,
     /// Where it keeps its data.
     pub root_dir: String,
+    /// Where containerd keeps the images; absent unless the engine uses the containerd image store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub containerd_root: Option<String>,
     /// Whether the host permits host access. Absent from agents that support neither it nor engine overrides,
     /// mount options and uploads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_access: Option<bool>,
+}
+
+impl DockerFacts {
+    /// The directory that holds images and the build cache.
+    pub fn image_dir(&self) -> &str {
+        self.containerd_root.as_deref().unwrap_or(&self.root_dir)
+    }
 }
 
 /// What carries the mesh.

@@ -57,11 +57,12 @@ impl Trim for DockerFacts {
             cgroup_version,
             live_restore: _,
             root_dir,
+            containerd_root,
             host_access: _,
         } = self;
         let words = [version, api_min, api_max, api, storage_driver, firewall_backend, cgroup_version];
         words.into_iter().for_each(|text| line(text, WORD));
-        line(root_dir, NAME);
+        containerd_root.iter_mut().chain([root_dir]).for_each(|path| line(path, NAME));
     }
 }
 

@@ -181,6 +181,13 @@ impl Services {
         if metrics.mesh.as_ref().is_some_and(|it| !it.links.is_empty() || !it.problems.is_empty()) {
             self.hub.hosts_changed([id.to_string()]);
         }
+        let full = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
+        if self
+            .live
+            .with(id, |entry| entry.known.metrics.as_ref().map(full).unwrap_or_default() != full(&metrics))
+        {
+            self.hub.hosts_changed([id.to_string()]);
+        }
         let engine = metrics.engine.facts.clone().filter(|_| metrics.engine.up);
         // An agent that does not say what its engine is said that when it connected.
         let told = engine.is_some() || !metrics.engine.up;

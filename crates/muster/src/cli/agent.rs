@@ -24,6 +24,8 @@ pub(crate) enum AgentVerb {
     Netd(Places),
     /// Show this host's status
     Status(StatusArgs),
+    /// Check that this machine can be a host, and name the fix for what will not work
+    Doctor(DoctorArgs),
     /// Allow or deny host access: absolute bind mounts, privileged containers, devices and host namespaces
     HostAccess(HostAccessArgs),
     /// List or change the minisign public keys that may sign upgrades of this agent
@@ -91,6 +93,15 @@ pub(crate) struct JoinArgs {
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     pub(crate) places: Places,
+}
+
+/// `muster agent doctor`.
+#[derive(Debug, Args)]
+pub(crate) struct DoctorArgs {
+    #[command(flatten)]
+    pub(crate) places: Places,
+    #[command(flatten)]
+    pub(crate) output: super::Output,
 }
 
 /// `muster agent leave`.

@@ -3,12 +3,14 @@
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use control_plane::doctor::{Finding, State};
+use host_agent::doctor::Check;
 use host_agent::upgrade::keys;
 use host_agent::{JoinFailure, JoinOptions, Options, Setting, units};
 use host_proto::Secret;
 use host_proto::join::TrustAnchor;
 
-use super::consent;
+use super::{consent, doctor};
 use crate::cli::agent::{
     AgentArgs, AgentVerb, HostAccessArgs, JoinArgs, LeaveArgs, Places, StatusArgs, UpgradeKeysArgs,
 };
@@ -48,6 +50,9 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
         AgentVerb::HostAccess(args) => host_access(args),
         AgentVerb::UpgradeKeys(args) => upgrade_keys(args),
         AgentVerb::Status(args) => status(args),
+        AgentVerb::Doctor(args) => {
+            doctor::report(&runtime.block_on(examine(&options(args.places)?))?, args.output.format)
+        }
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
     }
 }
@@ -132,6 +137,15 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     })?;
     change_keys(&agent, &args.upgrade_key, &[])?;
     output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
+    let mut problems = examine(&agent).await.unwrap_or_default();
+    problems.retain(|it| it.state != State::Ok);
+    if !problems.is_empty() {
+        output::note(&format!(
+            "{}\nCheck again with: {}",
+            doctor::table(&problems),
+            again("doctor", &agent)?
+        ));
+    }
     match (args.start, units::has_systemd()) {
         (true, true) => {
             let program = std::env::current_exe().map_err(|error| Failure::of(&error))?;
@@ -147,6 +161,16 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
         )),
         (false, _) => output::line(&format!("Start the agent with:\n    {}", again("run", &agent)?)),
     }
+}
+
+async fn examine(options: &Options) -> Result<Vec<Finding>, Failure> {
+    let checks = host_agent::doctor::examine(options).await.map_err(|error| Failure::of(&error))?;
+    let finding = |Check { name, result }| match result {
+        Ok(found) => Finding::ok(name, found),
+        Err(problem) if problem.is_fatal => Finding::failed(name, problem.text, problem.fix),
+        Err(problem) => Finding::warning(name, problem.text, problem.fix),
+    };
+    Ok(checks.into_iter().map(finding).collect())
 }
 
 fn token(args: &JoinArgs) -> Result<Secret, Failure> {

@@ -7,8 +7,8 @@ use control_plane::doctor::{Finding, State, Subject, examine};
 use serde::Serialize;
 
 use super::runtime;
-use crate::cli::Global;
 use crate::cli::operations::DoctorArgs;
+use crate::cli::{Format, Global};
 use crate::context;
 use crate::failure::{Failure, Kind};
 use crate::output;
@@ -39,11 +39,16 @@ pub(crate) fn doctor(args: &DoctorArgs, global: &Global) -> Result<(), Failure> 
         tls_cert: args.tls_cert.clone(),
     });
     findings.extend(server(args, global)?);
+    report(&findings, args.output.format)
+}
+
+/// Prints the findings, and fails if one of them did.
+pub(super) fn report(findings: &[Finding], format: Format) -> Result<(), Failure> {
     let failed = findings.iter().filter(|finding| finding.state == State::Failed).count();
-    let report = Report { ok: failed == 0, checks: &findings };
+    let report = Report { ok: failed == 0, checks: findings };
     let names =
         || findings.iter().filter(|one| one.state == State::Failed).map(|one| one.check.to_owned()).collect();
-    output::value(args.output.format, &report, || table(&findings), names)?;
+    output::value(format, &report, || table(findings), names)?;
     match failed {
         0 => Ok(()),
         1 => Err(Failure::new(Kind::Failed, "one check failed")),
@@ -51,7 +56,7 @@ pub(crate) fn doctor(args: &DoctorArgs, global: &Global) -> Result<(), Failure> 
     }
 }
 
-fn table(findings: &[Finding]) -> String {
+pub(super) fn table(findings: &[Finding]) -> String {
     let mut lines = Vec::new();
     for Finding { check, state, finding, advice } in findings {
         let word = match state {

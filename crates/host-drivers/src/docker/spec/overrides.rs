@@ -58,10 +58,21 @@ pub(super) fn apply(
         };
         merge(&mut request["HostConfig"], field, value);
     }
+    limit_log(&mut request["HostConfig"]["LogConfig"], spec);
     for (field, value) in &spec.engine.config {
         merge(&mut request, field, value.clone());
     }
     serde_json::from_value(request).map_err(invalid)
+}
+
+/// The `json-file` driver never rotates unless it is given a size.
+fn limit_log(log: &mut Value, spec: &ReplicaSpec) {
+    if log["Type"] == "json-file"
+        && let Some(options) = log["Config"].as_object_mut().filter(|it| !it.contains_key("max-size"))
+    {
+        options.insert("max-size".to_owned(), spec.logging.max_size_bytes.max(1).to_string().into());
+        options.entry("max-file").or_insert_with(|| spec.logging.max_files.max(1).to_string().into());
+    }
 }
 
 /// Lists are appended and maps extended. A log driver takes none of our options.

@@ -192,6 +192,18 @@ fn overrides_reach_the_request_only_with_both_permissions() {
 }
 
 #[test]
+fn a_json_file_log_with_other_options_is_rotated_too() {
+    let options = |driver: &str, options: Value| {
+        let engine = json!({"host_config": {"LogConfig": {"Type": driver, "Config": options}}});
+        body(json!({"engine": engine}))["HostConfig"]["LogConfig"]["Config"].clone()
+    };
+    let rotated = json!({"tag": "a", "max-size": "10485760", "max-file": "3"});
+    assert_eq!(options("json-file", json!({"tag": "a"})), rotated);
+    assert_eq!(options("json-file", json!({"max-size": "1g"})), json!({"max-size": "1g"}));
+    assert_eq!(options("journald", json!({})), json!({}));
+}
+
+#[test]
 fn an_image_with_its_own_init_system_is_process_one() {
     for (entrypoint, init) in [("/init", false), ("/lib/systemd/systemd", false), ("/app/db-init", true)] {
         let image = serde_json::from_value(json!({"Entrypoint": [entrypoint]})).unwrap();

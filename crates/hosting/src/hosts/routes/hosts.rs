@@ -25,7 +25,7 @@ use server_base::http::version::{IfMatch, Tagged};
 use store::{HostChange, HostRemoved, Unless};
 
 use crate::context::Context;
-use crate::live::Look;
+use crate::live::{Look, disks};
 use crate::services::routes::service_json::HostSeen;
 
 /// A join token lives so long unless somebody says otherwise (JOIN-9).
@@ -38,10 +38,6 @@ const DAY: u64 = 24 * 60 * 60;
 const ITEMS_TOLD: usize = 100;
 /// A clock that is off by more is a problem (R9).
 const SKEW_MS: i64 = 5_000;
-/// A disk with less room than this share of it is a problem…
-const DISK_FREE_PERCENT: u64 = 10;
-/// …if there is less than this in bytes too: a tenth of a large disk is plenty.
-const DISK_FREE_BYTES: u64 = 5 << 30;
 
 /// Lists hosts.
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
@@ -329,7 +325,8 @@ async fn told(context: &Context, host: Host) -> Result<HostJson, ApiError> {
     let is_known = HostSeen::new(&context.services.live, &host.id, host.name.clone()).is_known();
     let works = |it: &&Replica| is_known && it.phase == Phase::Serving && it.is_ready();
     let ready = replicas.iter().filter(works).count();
-    let disk = host.facts.disk.iter().max_by_key(|disk| disk.total_bytes);
+    let disks = disks::latest(&host.facts, look.metrics.as_ref());
+    let disk = disks::of_images(&disks, engine(&host, &look).or(host.facts.docker.as_ref()));
     let engine = engine(&host, &look).map(|it| it.version.clone());
     let since = look.connected_at.or(host.last_seen).map(rfc3339);
     Ok(HostJson {
@@ -470,16 +467,7 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica], offline_after: Durat
         let (seconds, way) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
         problems.push(format!("its clock is {seconds} s {way}"));
     }
-    let full = host.facts.disk.iter().filter(|it| it.total_bytes > 0);
-    let little = |it: &&host_proto::message::Disk| {
-        it.free_bytes.saturating_mul(100) / it.total_bytes < DISK_FREE_PERCENT
-            && it.free_bytes < DISK_FREE_BYTES
-    };
-    for disk in full.filter(little) {
-        #[expect(clippy::cast_precision_loss, reason = "one digit after the point is shown")]
-        let gibibytes = disk.free_bytes as f64 / f64::from(1 << 30);
-        problems.push(format!("only {gibibytes:.1} GiB of {} is free", disk.mount));
-    }
+    problems.extend(disks::problems(&disks::latest(&host.facts, look.metrics.as_ref())));
     let ill = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
     match ill {
         0 => {}

@@ -1,0 +1,77 @@
+//! `muster agent doctor`: gathers facts about this machine, changing nothing. `checks` judges them.
+
+mod checks;
+
+use std::path::PathBuf;
+
+pub use checks::{Check, Problem};
+use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FilePlaces};
+use host_proto::message::{Disk, TakenBlock};
+use reconcile::firewall::Subnet;
+
+use crate::domains;
+use crate::options::Options;
+use crate::run::{RunError, network_range};
+
+/// The default ports of the ingress proxy.
+const INGRESS_PORTS: [u16; 2] = [80, 443];
+
+/// What the checks judge.
+#[derive(Debug, Clone)]
+struct Facts {
+    /// What the engine says of itself, or why it says nothing.
+    engine: Result<EngineInfo, String>,
+    has_nft: bool,
+    /// The directories whose files are mounted into containers.
+    mounted: [PathBuf; 2],
+    range: Subnet,
+    /// The machine's own subnets and routes.
+    blocks: Vec<TakenBlock>,
+    /// The firewall that closes the ingress ports, with the fix.
+    firewall: Option<String>,
+    /// TCP ports on which other programs listen.
+    taken_ports: Vec<u16>,
+    disks: Vec<Disk>,
+}
+
+/// Checks whether this machine can be a host. It need not have joined.
+///
+/// # Errors
+/// If a setting is invalid.
+pub async fn examine(options: &Options) -> Result<Vec<Check>, RunError> {
+    let (engine, firewall, (taken_ports, _), nft) = tokio::join!(
+        engine(options),
+        domains::firewall::find(INGRESS_PORTS),
+        domains::foreign_ports(options),
+        tokio::process::Command::new(options.nft.first().map_or("nft", String::as_str))
+            .arg("--version")
+            .output(),
+    );
+    let docker = engine.as_ref().ok().map(|it| it.facts.clone());
+    Ok(checks::all(&Facts {
+        engine,
+        has_nft: nft.is_ok(),
+        mounted: [options.files(), options.secrets()],
+        range: network_range(options)?,
+        blocks: host_drivers::blocks::of_machine(),
+        firewall,
+        taken_ports,
+        disks: crate::machine::facts(options, docker).disk,
+    }))
+}
+
+async fn engine(options: &Options) -> Result<EngineInfo, String> {
+    let options = EngineOptions {
+        socket: options.docker.clone(),
+        // Nothing is listed or created, so any ID will do.
+        host: "hst_doctor".parse().map_err(|_| "invalid host ID")?,
+        files: FilePlaces { files: options.files(), secrets: options.secrets() },
+        allow_host_paths: Vec::new(),
+        host_access_file: None,
+    };
+    let info = async { Engine::connect(options).await?.info().await };
+    info.await.map_err(|trouble| trouble.text)
+}
+
+#[cfg(test)]
+mod tests;
