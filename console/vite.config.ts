@@ -13,11 +13,11 @@ export default defineConfig(({ mode }) => ({
     modulePreload: { polyfill: false },
     rolldownOptions: {
       output: {
-        // Without groups, a page needs dozens of tiny files. The editor and the charts are large, so they stay separate.
+        // Without groups, a page needs dozens of tiny files. The editor, charts and graphs are large, so they stay separate.
         codeSplitting: {
           groups: [
             { name: 'app', tags: ['$initial'], priority: 1 },
-            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart))/i, minShareCount: 2 },
+            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|vocabulary))/i, minShareCount: 2 },
           ],
         },
       },

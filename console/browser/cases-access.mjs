@@ -27,6 +27,7 @@ export const accessCases = [
   ['an API token is made, shown once, and revoked; the own password is changed', async (page, server) => {
     await signInTo(page, server, '/settings', 'operator');
     await page.getByText('Ask an admin to add or change users.').waitFor();
+    await page.getByRole('link', { name: 'Tokens' }).click();
     await page.getByLabel('Label').fill('ci');
     await page.getByRole('button', { name: 'Create token' }).click();
     await page.getByText(/^muster_api_/).waitFor();
@@ -35,6 +36,7 @@ export const accessCases = [
     await page.getByRole('button', { name: 'Revoke ci' }).click();
     await page.getByRole('button', { name: 'Revoke token' }).click();
     await page.getByRole('cell', { name: 'revoked' }).waitFor();
+    await page.getByRole('link', { name: 'Account' }).click();
     await page.getByLabel('Current password').fill(server.accounts.operator.password);
     await page.getByLabel('New password', { exact: true }).fill('correct horse battery');
     await page.getByLabel('Confirm new password').fill('correct horse battery');

@@ -108,6 +108,7 @@ export const agentCases = [
     await page.getByLabel('One key=value per line').fill('env=canary');
     await page.getByRole('button', { name: /^Save labels of / }).click();
     await past.getByText(/canary/).waitFor();
+    await page.getByRole('link', { name: 'Messages' }).click();
     await page.getByText('Live messages').click();
     await page.getByText('Waiting for the next message.').waitFor();
     server.agent(3).send();

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { beforeNextPatch, look, rejected, summary, write } from './steps.mjs';
+import { beforeNextPatch, look, pauseWithoutSoak, rejected, summary, write } from './steps.mjs';
 
 const compose = '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds=0&on_failure=pause';
 
@@ -40,7 +40,7 @@ export const assignmentCases = [
     await page.getByTitle('assignment.create').waitFor();
   }, { workers: 20 }],
 
-  ['the first failure pauses a rollout: its reason is shown, it resumes, and it can be rolled back', async (page, server) => {
+  ['the first failure pauses a rollout: its reason is shown, it resumes, and another revision replaces it', async (page, server) => {
     const failing = onNthOffer(server.workers, 3, { error: 'cannot bind 0.0.0.0:4317: address already in use' });
     await signInTo(page, server, compose);
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
@@ -56,10 +56,12 @@ export const assignmentCases = [
     await summary(page, 'node revision 2 is assigned. 19 of 20 agents applied, 1 failed.');
     await page.getByLabel('State').selectOption('failed');
     await page.waitForURL(/state=failed/);
-    await page.getByRole('button', { name: 'Roll back to revision 1' }).click();
+    await page.getByRole('button', { name: 'Roll out another revision' }).click();
+    await page.getByLabel('Batch size').fill('100');
+    await pauseWithoutSoak(page);
     await page.getByText('20 agents will receive revision 1, all at once').waitFor();
     (await failing).state.error = null;
-    await page.getByRole('button', { name: 'Roll back 20 agents' }).click();
+    await page.getByRole('button', { name: 'Roll out to 20 agents' }).click();
     await summary(page, 'node revision 1 is assigned. 20 of 20 agents applied.');
     await page.getByTitle('assignment.set-revision').first().waitFor();
   }, { workers: 20 }],

@@ -60,7 +60,7 @@ async function failover(page, server) {
   await confirm(page, 'Fence');
   await runs(second, 'db,web');
   await open(page, '/');
-  await page.getByText('All 2 services are in their desired state.').waitFor();
+  await page.getByRole('link', { name: 'Services in desired state 2 of 2' }).waitFor();
   await page.getByRole('region', { name: 'Cluster capacity' }).getByText('9.0 GiB of 16.0 GiB free').waitFor();
 }
 

@@ -185,7 +185,6 @@ const overview = [
     await summary(page, '10 agents: 9 connected, 1 disconnected. 1 unhealthy.');
     await page.getByText('2 of 5 agents with an assigned configuration in sync; 1 failed, 1 drifted, 1 applying.').waitFor();
     await page.getByText('Agent exited unexpectedly with exit code 1').waitFor();
-    await page.getByText('None. All assignments').waitFor();
     await page.getByRole('link', { name: '1 drifted' }).click();
     await page.waitForURL(/config_state=drifted/);
   }],
@@ -199,7 +198,7 @@ const connecting = [
     const line = page.getByText(/^export OPAMP_TOKEN=mst_/);
     await line.waitFor();
     const [text, ...install] = (await line.textContent()).split(' && ');
-    assert.equal(install.join(' && '), (await server.api('GET', '/supervisor/install')).command);
+    assert.equal(install.join(' && '), (await server.api('GET', '/supervisor/install')).command.replace(server.server.opamp, server.server.opamp.replace('http', 'ws')));
     await page.getByRole('tab', { name: 'Demo' }).click();
     await page.getByText('muster dev', { exact: true }).waitFor();
     await page.getByRole('tab', { name: 'Collector with extension' }).click();
@@ -216,7 +215,9 @@ const agentPage = [
     await rowOf(page, 3).getByRole('link').click();
     await page.getByRole('heading', { level: 1, name: 'otelcol-node' }).waitFor();
     await page.getByRole('region', { name: 'Health' }).getByText('export failed: 429 Too Many Requests').waitFor();
+    await page.getByRole('link', { name: 'Effective configuration' }).click();
     await page.getByText('secrets are masked; the agent').waitFor();
+    await page.getByRole('link', { name: 'Details' }).click();
     await page.getByText('process.pid').waitFor();
     await page.getByText('CLI and API').click();
     await page.getByText(`muster agents show ${uidOf(3)}`).waitFor();
@@ -233,7 +234,7 @@ const agentPage = [
     await page.getByText('opampsupervisor --config supervisor.yaml').waitFor();
     await page.getByText('Remote configuration is not supported; see above.').waitFor();
     await page.getByRole('link', { name: 'Get a token and setup instructions' }).click();
-    await page.getByRole('tab', { name: 'Collector with supervisor' }).waitFor();
+    await page.getByRole('tab', { name: 'Linux' }).waitFor();
   }],
 
   ['forgetting is off while an agent is here, and asks for the name when it is gone', async (page, server) => {

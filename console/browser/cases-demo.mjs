@@ -121,12 +121,13 @@ async function byCommands(page, server) {
   const { uid } = /agents\/(?<uid>[0-9a-f-]+)$/.exec(page.url()).groups;
   assert.match(await cli(server, ['agents', 'timeline', uid]), /assignment\.set-revision/);
   // It reports its health again and again, so there is soon a message.
+  await page.getByRole('link', { name: 'Messages' }).click();
   await page.getByText('Live messages').click();
   await page.getByText('→ from agent').first().waitFor();
   await page.getByText('← to agent').first().waitFor();
   await look(page, 'the demo agent with its messages');
 
-  await page.getByRole('link', { name: 'Audit log', exact: true }).click();
+  await page.getByRole('link', { name: 'Activity', exact: true }).click();
   await page.getByText('a mistake').first().waitFor();
   await page.getByTitle('assignment.set-revision').first().waitFor();
   await cli(server, ['assignments', 'rm', id, '--yes']);

@@ -86,7 +86,7 @@ async function ownTelemetry(page, server) {
 async function tokenRotation(page, server) {
   const [online, offline] = await addAgents(server);
   offline.close();
-  await signInTo(page, server, '/settings');
+  await signInTo(page, server, '/settings/tokens');
   await press(page, /^Rotate the enrolment token/);
   await confirm(page, 'Rotate token');
   await page.getByText('1 agent moved, 1 still on the old token.').waitFor();

@@ -101,7 +101,7 @@ async function users(page, server) {
 
 async function apiTokens(page, server) {
   const label = `ci-${stamp()}`;
-  await signInTo(page, server, '/settings');
+  await signInTo(page, server, '/settings/tokens');
   const form = page.locator('form', { has: page.getByRole('button', { name: 'Create token' }) });
   await form.getByLabel('Label').fill(label);
   await form.getByLabel('Role').selectOption('viewer');
@@ -122,7 +122,7 @@ async function enrolmentTokens(page, server) {
   await page.getByLabel('Label').fill(label);
   await page.getByRole('button', { name: 'Create token' }).click();
   await page.getByText(/^export OPAMP_TOKEN=/).waitFor();
-  await open(page, '/settings');
+  await open(page, '/settings/tokens');
   const row = page.getByRole('row', { name: new RegExp(label) });
   await row.getByText('enrols new agents').waitFor();
   await look(page, 'the enrolment tokens');

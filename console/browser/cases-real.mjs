@@ -20,8 +20,9 @@ export const realCases = [
     await page.getByRole('heading', { name: 'Identity' }).waitFor();
     assert.ok(page.url().endsWith(`/agents/${uid}`));
     await page.getByText(uid, { exact: true }).first().waitFor();
-    await page.getByRole('heading', { name: 'Capabilities' }).waitFor();
     await scan(page, 'the agent');
+    await page.getByRole('link', { name: 'Details' }).click();
+    await page.getByRole('heading', { name: 'Capabilities' }).waitFor();
   }, { refusals: [401] }],
 
   ['the address of a list and of an agent can be loaded anew, and an unknown agent is told', async (page, server) => {

@@ -45,10 +45,10 @@ async function approval(page, server) {
 }
 
 async function graphs(page, server) {
-  const component = (pipeline, id) => page.getByRole('group', { name: `Pipeline ${pipeline}` }).getByRole('listitem').filter({ has: page.getByText(id, { exact: true }) });
+  const component = (id) => page.getByRole('group', { name: 'Pipeline graph' }).getByRole('listitem').filter({ has: page.getByText(id, { exact: true }) });
   await signInTo(page, server, `/agents/${uidOf(3)}`);
-  await component('metrics', 'otlphttp').getByText('429 Too Many Requests').waitFor();
-  await component('metrics', 'hostmetrics').getByText('healthy', { exact: true }).waitFor();
+  await component('otlphttp').getByText('429 Too Many Requests').waitFor();
+  await component('hostmetrics').getByText('healthy', { exact: true }).waitFor();
 
   await open(page, '/configs/node/edit');
   await page.getByText('No changes yet.').waitFor();
@@ -56,7 +56,7 @@ async function graphs(page, server) {
   await press(page, 'Save as revision 3');
   await page.getByRole('link', { name: 'Roll out revision 3' }).waitFor();
   await open(page, '/configs/node/revisions/3');
-  for (const [id, change] of [['hostmetrics', 'changed'], ['debug', 'added'], ['otlphttp', 'removed']]) await component('metrics', id).getByText(change).waitFor();
+  for (const [id, change] of [['hostmetrics', 'changed'], ['debug', 'added'], ['otlphttp', 'removed']]) await component(id).getByText(change).waitFor();
   await look(page, 'the changes in a graph');
 }
 

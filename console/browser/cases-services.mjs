@@ -227,7 +227,7 @@ export const serviceCases = [
     await page.getByLabel('Type mail to confirm').fill('mail');
     await page.getByRole('button', { name: 'Remove secret' }).click();
     await page.getByText('version 1, 9 bytes').waitFor({ state: 'hidden' });
-    await open(page, '/settings');
+    await open(page, '/settings/registries');
     await page.getByLabel('Registry', { exact: true }).fill('images.example');
     await page.getByLabel('User', { exact: true }).fill('puller');
     await page.getByLabel('Password or token').fill('hush-hush');

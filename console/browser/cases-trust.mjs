@@ -18,7 +18,7 @@ async function approval(page, server) {
   await server.addAgent({ n: 2, name: 'unknown' });
   await summary(page, '2 agents pending approval');
   await open(page, '/');
-  await page.getByRole('link', { name: 'Review the queue' }).click();
+  await page.getByRole('link', { name: '2 agents are pending approval' }).click();
   await press(page, 'Approve edge');
   await look(page, 'the approval dialog');
   assert.deepEqual(agent.state.files, {});
@@ -72,11 +72,12 @@ async function rotation(page, server) {
 }
 
 async function commands(page, server) {
-  await signInTo(page, server, `/agents/${uidOf(9)}`);
+  await signInTo(page, server, `/agents/${uidOf(9)}?tab=details`);
   await region(page, 'Available components').getByText('hostmetrics').waitFor();
   await press(page, 'Restart');
   await confirm(page, 'Restart agent');
   await page.getByText('The agent restarted.').waitFor();
+  await page.getByRole('link', { name: 'Messages' }).click();
   await press(page, 'Send message');
   await page.getByLabel('Message type').fill('ping');
   await page.getByLabel('Payload').fill('<b>héllo</b>');

@@ -14,7 +14,7 @@ async function lifecycle(page, server) {
     response.writeHead(requests.length === 1 ? 500 : 204, { connection: 'close' }).end();
   }).unref();
   await once(receiver.listen(0, '127.0.0.1'), 'listening');
-  await signInTo(page, server, '/settings');
+  await signInTo(page, server, '/settings/webhooks');
   await press(page, 'Add webhook');
   const dialog = page.getByRole('dialog');
   await dialog.getByLabel('Name').fill('on call');

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { uidOf } from '../sandbox/agent.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
 import { openBrowser, openPage, signIn, signInTo } from './chromium.mjs';
-import { arrange, fillCharts, SCREENS } from './screens.mjs';
+import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
 const SIZES = [[1440, 900], [768, 1024], [360, 740]];
@@ -39,6 +39,7 @@ async function withPage(browser, { sandbox }, options, use) {
   const page = await openPage(browser, options);
   await signInTo(page, sandbox, '/blank');
   await fillCharts(page);
+  await fillRates(page);
   await use(page);
   await page.context().close();
 }

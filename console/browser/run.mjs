@@ -25,6 +25,7 @@ import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
 import { rolloutCases } from './cases-rollouts.mjs';
 import { serviceCases } from './cases-services.mjs';
+import { taskCases } from './cases-tasks.mjs';
 import { trustCases } from './cases-trust.mjs';
 import { webhookCases } from './cases-webhooks.mjs';
 import { workCases } from './cases-work.mjs';
@@ -35,7 +36,7 @@ import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
+  lookCases, taskCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
   configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);

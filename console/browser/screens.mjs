@@ -4,7 +4,7 @@ import { addDomains } from '../sandbox/sample-domains.mjs';
 import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
 import { addWork } from '../sandbox/sample-work.mjs';
-import { open, press, rowOf, uidOf, write } from './steps.mjs';
+import { editResponses, open, press, rowOf, uidOf, write } from './steps.mjs';
 
 /** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
 export async function arrange(sandbox, count) {
@@ -25,6 +25,38 @@ export function fillCharts(page) {
   });
   return page.route('**/usage', (route) => route.fulfill({ json: { interval_seconds: 30, points } }));
 }
+
+/** Rates for the pipelines of agents, because simulated agents send no metrics. */
+export function fillRates(page) {
+  return editResponses(page, '**/agents/*/pipelines', (graph) => {
+    graph.metrics_at = new Date().toISOString();
+    for (const { signal, receivers, processors, exporters } of graph.pipelines) {
+      const rateOf = ({ kind, id }) => (kind === 'connector' ? 36 * id.length : 0) || { traces: 12_400, metrics: 3150, logs: 870 }[signal];
+      const kept = processors.some(({ id }) => id === 'tail_sampling') ? 0.13 : 1;
+      const accepted = receivers.reduce((sum, node) => sum + rateOf(node), 0);
+      const idle = { accepted: 0, refused: 0, sent: 0, failed: 0, queued: 0 };
+      for (const node of receivers) node.throughput = { ...idle, accepted: rateOf(node) };
+      for (const node of exporters) node.throughput = { ...idle, [node.health?.healthy === false ? 'failed' : 'sent']: accepted * kept };
+    }
+  });
+}
+
+/** Signals that share receivers and exporters. */
+const EDGE = `receivers:
+  otlp: {protocols: {grpc: {endpoint: "0.0.0.0:4317"}}}
+processors:
+  memory_limiter: {check_interval: 1s, limit_mib: 1024}
+  tail_sampling: {policies: [{name: slow, type: latency, latency: {threshold_ms: 1000}}]}
+  batch: {}
+exporters:
+  otlphttp/traces: {endpoint: "https://traces.example.net"}
+  otlphttp/backend: {endpoint: "https://telemetry.example.net"}
+service:
+  pipelines:
+    traces: {receivers: [otlp], processors: [memory_limiter, tail_sampling, batch], exporters: [otlphttp/traces]}
+    metrics: {receivers: [otlp], processors: [memory_limiter, batch], exporters: [otlphttp/backend]}
+    logs: {receivers: [otlp], processors: [memory_limiter, batch], exporters: [otlphttp/backend]}
+`;
 
 /** A file that says something else than what runs, and uses a variable. */
 const DEPLOYED = shopFile({ tag: '${TAG}', worker: false });
@@ -47,7 +79,7 @@ const work = (path, text) => async (page, { sandbox }) => {
 
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
-  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await heading(page, 'Services')), { whole: true }],
+  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.getByText('Host edge-7 is offline').waitFor()), { whole: true }],
   ['agents', async (page) => (await open(page, '/agents'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['agents-marked', async (page) => {
     await open(page, '/agents?selector=tier%3Dworker');
@@ -73,6 +105,8 @@ export const SCREENS = [
     await page.getByRole('region', { name: 'Diff of configuration.yaml' }).waitFor();
   }, { whole: true }],
   ['agent-extension', async (page) => agent(page, 2), { whole: true }],
+  ['agent-details', async (page) => (await open(page, `/agents/${uidOf(9)}?tab=details`), await heading(page, 'Capabilities')), { whole: true }],
+  ['agent-effective', async (page) => (await open(page, `/agents/${uidOf(3)}?tab=effective`), await heading(page, 'Effective configuration'))],
   ['agents-columns', async (page) => {
     // Away from the suggestions that the screen before may have left open.
     await open(page, '/');
@@ -96,7 +130,7 @@ export const SCREENS = [
     await write(page, 'a: [1\nb: c\n');
     await page.locator('.problem.error').first().waitFor();
   }],
-  ['new-configuration', async (page) => (await open(page, '/new-config'), await page.getByLabel('Name', { exact: true }).waitFor())],
+  ['new-configuration', async (page) => (await open(page, '/new-config'), await page.getByRole('button', { name: /^OTLP gateway/ }).click())],
   ['assignments', async (page) => (await open(page, '/assignments'), await rows(page))],
   ['assign', async (page) => (await open(page, '/new-assignment?config=gateway&selector=tier%3Dworker&priority=10'), await rows(page)), { whole: true }],
   ['assign-all', async (page) => (await open(page, '/new-assignment?config=node'), await rows(page))],
@@ -197,8 +231,17 @@ export const SCREENS = [
   ['work-volumes', work('/volumes', 'succeeded'), { whole: true }],
   ['work-upgrades', work('/upgrades', /2 of \d hosts upgraded/)],
   ['work-terminal', work('/services/blog/app/terminal', 'Open shell')],
-  ['activity', async (page) => (await open(page, '/activity?actor=operator'), await page.getByTitle('config.revise').first().waitFor())],
-  ['settings', async (page) => (await open(page, '/settings'), await page.getByText('dashboards').waitFor()), { whole: true }],
+  ['pipelines', async (page, { sandbox }) => {
+    await sandbox.api('POST', '/configs', { name: 'edge', description: 'Samples traces and forwards all signals', message: 'First version', files: [{ name: 'collector.yaml', body: EDGE }] });
+    await sandbox.api('POST', '/assignments', { config: 'edge', selector: 'service.name=otelcol-vm', batch_percent: 100 });
+    await sandbox.waitFor(`/agents/${uidOf(10)}`, ({ config }) => config.state === 'in sync');
+    await open(page, '/configs/edge');
+    await page.getByText('12.4K spans/s').waitFor();
+  }],
+  ['activity', async (page) => (await open(page, '/activity?q=operator'), await page.getByTitle('config.revise').first().waitFor())],
+  ['settings', async (page) => (await open(page, '/settings/tokens'), await page.getByText('dashboards').waitFor()), { whole: true }],
+  ['settings-users', async (page) => (await open(page, '/settings'), await page.getByLabel('Role of viewer').waitFor())],
+  ['settings-server', async (page) => (await open(page, '/settings/server'), await heading(page, 'Cluster'))],
   ['connect', async (page) => {
     await open(page, '/connect');
     await page.getByRole('button', { name: 'Create token' }).click();

@@ -4,9 +4,11 @@ import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import http from 'node:http';
 import https from 'node:https';
-import { extname } from 'node:path';
+import { extname, join } from 'node:path';
 import { pipeline } from 'node:stream';
+import { fileURLToPath } from 'node:url';
 
+const DIST = process.env.MUSTER_CONSOLE_DIR || fileURLToPath(new URL('../dist', import.meta.url));
 const TYPES = { '.html': 'text/html; charset=utf-8', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
 
 /** `upstream` returns the server's current `url`, and its `ca` if it uses TLS, or null while it is down. */
@@ -38,7 +40,7 @@ export async function startProxy(upstream) {
   async function serve(request, response) {
     const { pathname } = new URL(request.url, 'http://localhost');
     const file = extname(pathname) in TYPES ? pathname : '/index.html';
-    const body = await readFile(new URL(`../dist${file}`, import.meta.url)).catch(() => null);
+    const body = await readFile(join(DIST, file)).catch(() => null);
     response.writeHead(body ? 200 : 404, { ...security, 'content-type': TYPES[extname(file)] }).end(body ?? 'Not found; run `npm run build`.');
   }
 

@@ -2,21 +2,24 @@
 <script lang="ts">
   import Header from './components/Header.svelte';
   import LazyPage, { type Load } from './components/LazyPage.svelte';
-  import KeyHelp from './components/KeyHelp.svelte';
   import Notice from './components/Notice.svelte';
+  import PartsNav from './components/PartsNav.svelte';
   import SideNav from './components/SideNav.svelte';
   import { fleet } from './lib/fleet.svelte';
   import { KeyReader, takesText, type KeyAction } from './lib/keys';
+  import { tabsOf } from './lib/navigation';
   import { followLink, parentOf, routeOf, router, type Route } from './lib/router.svelte';
   import { moveInTable } from './lib/row-focus';
   import { session } from './lib/session.svelte';
-  import Overview from './pages/Overview.svelte';
   import Missing from './pages/Missing.svelte';
+  import Overview from './pages/Overview.svelte';
   import SignIn from './pages/SignIn.svelte';
 
   let help = $state(false);
+  let palette = $state(false);
   let menuOpen = $state(false);
   const route = $derived(routeOf(router.path));
+  const tabs = $derived(tabsOf(router.path, router.search));
   const reader = new KeyReader();
   /** Pages that are loaded when they are asked for, so that the first one is there quickly. */
   const lazy: Partial<Record<Route['page'], Load>> = {
@@ -42,6 +45,7 @@
     deployments: () => import('./pages/Deployments.svelte'),
     deployment: () => import('./pages/Deployment.svelte'),
     logs: () => import('./pages/Logs.svelte'),
+    secrets: () => import('./pages/Secrets.svelte'),
     packages: () => import('./pages/Packages.svelte'),
     package: () => import('./pages/Package.svelte'),
     connections: () => import('./pages/Connections.svelte'),
@@ -65,6 +69,11 @@
 
   function pressed(event: KeyboardEvent): void {
     if (session.phase !== 'in' || help || event.defaultPrevented) return;
+    if (event.key === 'k' && (event.ctrlKey || event.metaKey)) {
+      event.preventDefault();
+      palette = true;
+    }
+    if (palette) return;
     const modified = event.ctrlKey || event.metaKey || event.altKey;
     // The editor has a root of its own, from outside of which the target is only its frame.
     const target = event.composedPath()[0] ?? event.target;
@@ -128,16 +137,18 @@
 {#if session.phase === 'in'}
   <a class="skip" href="#main">Skip to content</a>
   <div class="shell">
-    <Header {menuOpen} onmenu={() => (menuOpen = !menuOpen)} onhelp={() => (help = true)} />
+    <Header {menuOpen} onmenu={() => (menuOpen = !menuOpen)} onhelp={() => (help = true)} onsearch={() => (palette = true)} />
     <SideNav page={route.page} open={menuOpen} onnavigate={closeMenu} />
     <main id="main" tabindex="-1">
+      {#if tabs}<div class="tabs"><PartsNav {...tabs} /></div>{/if}
       {#if route.page === 'overview'}<Overview />
       {:else if lazy[route.page]}
         {#key JSON.stringify(route)}<LazyPage load={lazy[route.page]!} props={route} />{/key}
       {:else}<Missing />{/if}
     </main>
   </div>
-  {#if help}<KeyHelp onclose={() => (help = false)} />{/if}
+  {#if help}<LazyPage load={() => import('./components/KeyHelp.svelte')} props={{ onclose: () => (help = false) }} />{/if}
+  {#if palette}<LazyPage load={() => import('./components/CommandPalette.svelte')} props={{ onclose: () => (palette = false) }} />{/if}
 {:else if session.phase === 'out'}
   <SignIn />
 {:else if session.phase === 'unreachable'}
@@ -151,8 +162,9 @@
 {/if}
 
 <style>
-  .shell { display: grid; grid-template: 'header header' auto 'nav main' 1fr / 184px minmax(0, 1fr); min-height: 100dvh; }
-  main { grid-area: main; padding: var(--u4); max-width: 1680px; outline: none; }
+  .shell { display: grid; grid-template: 'header header' auto 'nav main' 1fr / 200px minmax(0, 1fr); min-height: 100dvh; background: var(--bg-page); }
+  .tabs { margin: calc(-1 * var(--u2)) 0 var(--u4); }
+  main { grid-area: main; padding: var(--u4) var(--u6) var(--u8); max-width: 1680px; outline: none; }
   .skip { position: absolute; left: -9999px; }
   .skip:focus { left: var(--u2); top: var(--u2); background: var(--bg); padding: var(--u1) var(--u2); z-index: 1; }
   .button { margin-left: var(--u2); }

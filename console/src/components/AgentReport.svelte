@@ -1,5 +1,4 @@
-<!-- Every part that an agent reported, laid out: long things (health, configuration, attributes) on the left, facts and
-     abilities on the right. What was not reported says so. -->
+<!-- Every part that an agent reported, one tab at a time. What was not reported says so. -->
 <script lang="ts">
   import type { AgentDetail } from '../lib/api';
   import { abilities } from '../lib/capabilities';
@@ -18,6 +17,7 @@
   import CustomMessages from './CustomMessages.svelte';
   import DataTree from './DataTree.svelte';
   import EffectiveConfig from './EffectiveConfig.svelte';
+  import Fingerprint from './Fingerprint.svelte';
   import HealthTree from './HealthTree.svelte';
   import KeyValues, { type Fact } from './KeyValues.svelte';
   import Messages from './Messages.svelte';
@@ -27,10 +27,12 @@
 
   interface Props {
     agent: AgentDetail;
+    /** Which part of the report: 'effective', 'details', 'messages', or '' for the overview. */
+    tab?: string;
     /** Something was changed: the agent is to be read anew. */
     ondone?: () => void;
   }
-  const { agent, ondone = () => {} }: Props = $props();
+  const { agent, tab = '', ondone = () => {} }: Props = $props();
 
   const identity = $derived<Fact[]>([
     { name: 'Instance ID', value: uid },
@@ -50,7 +52,6 @@
     { name: 'Connected', value: connectedSince },
     { name: 'Last seen', value: lastSeen },
     { name: 'Sequence number', value: agent.sequence_num },
-    { name: 'Config hash', value: agent.remote_config_status?.hash ?? null, code: true },
   ]);
   const unknownBits = $derived(hex(agent.unknown_capability_bits));
   const hasSettings = $derived(agent.connection_settings_status !== null && agent.connection_settings_status !== undefined);
@@ -69,69 +70,71 @@
 {#snippet connectedSince()}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not connected" />{/snippet}
 {#snippet lastSeen()}<Age time={agent.last_seen} full />{/snippet}
 
-<div class="report">
-  <div class="column">
-    <Section title="Health">
-      {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} />
-        {#if agent.health.start_time}<p class="muted small">Started <Age time={agent.health.start_time} full /></p>{/if}
-      {:else}<p class="muted">The agent reports no health.</p>{/if}
-    </Section>
-
-    <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
-
-    <AgentAssignments uid={agent.instance_uid} />
-
-    <Section title="Timeline"><Timeline uid={agent.instance_uid} /></Section>
-
-    <Section title="Effective configuration" aside={agent.effective_config ? count(agent.effective_config.files.length, 'file') : null}>
-      {#if agent.effective_config}<EffectiveConfig files={agent.effective_config.files} />
-      {:else}<p class="muted">{can(agent, 'ReportsEffectiveConfig') ? 'Not reported yet.' : 'The agent does not report its effective configuration.'}</p>{/if}
-    </Section>
-
-    <Section title="Attributes">
-      <Attributes caption="Identifying" attributes={agent.description.identifying} />
-      <div class="gap"></div>
-      <Attributes caption="Non-identifying" attributes={agent.description.non_identifying} />
-    </Section>
-
-    {#if agent.components}
-      <Section title="Available components">
-        {#if agent.components.tree}<BuiltWith tree={agent.components.tree} />
-        {:else}<p class="muted">The agent has sent only the hash of its component list so far.</p>{/if}
+{#if tab === 'effective'}
+  <Section title="Effective configuration" aside={agent.effective_config ? count(agent.effective_config.files.length, 'file') : null}>
+    {#if agent.effective_config}<EffectiveConfig files={agent.effective_config.files} />
+    {:else}<p class="muted">{can(agent, 'ReportsEffectiveConfig') ? 'Not reported yet.' : 'The agent does not report its effective configuration.'}</p>{/if}
+  </Section>
+{:else if tab === 'messages'}
+  <Section title="Messages"><Messages uid={agent.instance_uid} /></Section>
+  {#if agent.custom_capabilities.length > 0 && !session.whyNot('operator')}<Section title="Custom messages"><CustomMessages {agent} /></Section>{/if}
+{:else if tab === 'details'}
+  <div class="two">
+    <div>
+      <Section title="Attributes">
+        <Attributes caption="Identifying" attributes={agent.description.identifying} />
+        <div class="gap"></div>
+        <Attributes caption="Non-identifying" attributes={agent.description.non_identifying} />
       </Section>
-    {/if}
-
-    {#if agent.custom_capabilities.length > 0 && !session.whyNot('operator')}<Section title="Custom messages"><CustomMessages {agent} /></Section>{/if}
-
-    <Section title="Messages"><Messages uid={agent.instance_uid} /></Section>
-  </div>
-
-  <div class="column">
-    <Section title="Labels"><AgentLabels {agent} {ondone} /></Section>
-    <Section title="Trust"><AgentTrustPanel uid={agent.instance_uid} /></Section>
-    <Section title="Identity"><KeyValues facts={identity} /></Section>
-    <Section title="Connection">
-      <KeyValues facts={connection} />
-      {#if hasSettings}<p class="sub">Connection settings</p><DataTree value={agent.connection_settings_status} />{/if}
-    </Section>
-    <Section title="Capabilities">
-      <Abilities abilities={abilities(agent)} />
-      {#if unknownBits}<p class="muted small">The agent also reports unknown capabilities (bits 0x{unknownBits}).</p>{/if}
-      {#if agent.custom_capabilities.length > 0}
-        <p class="sub">Custom capabilities</p>
-        <ul>{#each agent.custom_capabilities as name (name)}<li class="mono"><bdi>{visible(name)}</bdi></li>{/each}</ul>
+      {#if agent.components}
+        <Section title="Available components">
+          {#if agent.components.tree}<BuiltWith tree={agent.components.tree} />
+          {:else}<p class="muted">The agent has sent only the hash of its component list so far.</p>{/if}
+        </Section>
       {/if}
-    </Section>
-    {#if hasPackages}<Section title="Packages"><PackageTable statuses={agent.package_statuses} /></Section>{/if}
+    </div>
+    <div>
+      <Section title="Connection">
+        <KeyValues facts={connection} />
+        {#if hasSettings}<details><summary class="sub">Status of connection settings</summary><DataTree value={agent.connection_settings_status} /></details>{/if}
+        {#if agent.remote_config_status?.hash}<Fingerprint name="Config hash" text={agent.remote_config_status.hash} />{/if}
+      </Section>
+      <Section title="Capabilities">
+        <Abilities abilities={abilities(agent)} />
+        {#if unknownBits}<p class="muted small">The agent also reports unknown capabilities (bits 0x{unknownBits}).</p>{/if}
+        {#if agent.custom_capabilities.length > 0}
+          <p class="sub">Custom capabilities</p>
+          <ul>{#each agent.custom_capabilities as name (name)}<li class="mono"><bdi>{visible(name)}</bdi></li>{/each}</ul>
+        {/if}
+      </Section>
+    </div>
   </div>
-</div>
+{:else}
+  <div class="two">
+    <div>
+      <Section title="Health">
+        {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} />
+          {#if agent.health.start_time}<p class="muted small">Started <Age time={agent.health.start_time} full /></p>{/if}
+        {:else}<p class="muted">The agent reports no health.</p>{/if}
+      </Section>
+
+      <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
+
+      <AgentAssignments uid={agent.instance_uid} />
+
+      <Section title="Timeline"><Timeline uid={agent.instance_uid} /></Section>
+    </div>
+
+    <div>
+      <Section title="Labels"><AgentLabels {agent} {ondone} /></Section>
+      <Section title="Trust"><AgentTrustPanel uid={agent.instance_uid} /></Section>
+      <Section title="Identity"><KeyValues facts={identity} /></Section>
+      {#if hasPackages}<Section title="Packages"><PackageTable statuses={agent.package_statuses} /></Section>{/if}
+    </div>
+  </div>
+{/if}
 
 <style>
-  .report { display: grid; grid-template-columns: minmax(0, 3fr) minmax(0, 2fr); gap: var(--u6) var(--u8); align-items: start; }
-  .column { display: grid; gap: var(--u6); grid-template-columns: minmax(0, 1fr); }
   .gap { height: var(--u3); }
   .sub { font-size: var(--size); color: var(--text-muted); padding: var(--u2) 0 0; }
-  @media (max-width: 900px) {
-    .report { grid-template-columns: minmax(0, 1fr); }
-  }
 </style>

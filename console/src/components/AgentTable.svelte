@@ -79,7 +79,7 @@
   .agents :global(th button) { border: 0; padding: 0; background: none; font-size: inherit; color: inherit; cursor: pointer; height: 24px; }
   .agents :global(th button:hover) { color: var(--text); }
   .sorted { margin-left: var(--u1); }
-  .agents :global(th.mark), .agents :global(td.mark) { width: 32px; padding-right: 0; }
+  .agents :global(th.mark), .agents :global(td.mark) { width: 38px; padding-right: 0; }
   input { display: block; margin: 0; accent-color: var(--accent); width: 16px; height: 16px; }
   .agents :global(th.state) { width: 128px; }
   .agents :global(:is(th.version, th.namespace, th.os, th.revision)) { width: 10%; }

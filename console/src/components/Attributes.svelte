@@ -2,12 +2,12 @@
      selector. -->
 <script lang="ts">
   import type { Attribute } from '../lib/api';
-  import { visible } from '../lib/text';
+  import { plain, visible } from '../lib/text';
 
   const { attributes, caption }: { attributes: Attribute[]; caption: string } = $props();
 
   function text(value: unknown): string {
-    return visible(typeof value === 'string' ? value : JSON.stringify(value) ?? '');
+    return visible(plain(value));
   }
 </script>
 

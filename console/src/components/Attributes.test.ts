@@ -11,5 +11,5 @@ test('s5 each attribute is shown with the type that it was sent with', () => {
   ];
   const { container } = render(Attributes, { attributes, caption: 'Non-identifying' });
   const cells = [...container.querySelectorAll('tbody tr')].map((row) => [...row.children].map((cell) => cell.textContent));
-  expect(cells).toEqual([['process.pid', '42', 'int'], ['zones', '["a","b"]', 'array'], ['zones', '42', 'string']]);
+  expect(cells).toEqual([['process.pid', '42', 'int'], ['zones', 'a, b', 'array'], ['zones', '42', 'string']]);
 });

@@ -1,31 +1,37 @@
-<!-- Entries of the audit trail: who did what to what, when, and what changed by it. -->
+<!-- Entries of the audit log, one sentence each. The changed fields are folded below it. -->
 <script lang="ts">
+  import { sentenceOf, type Names } from '../lib/activity';
   import { actionWords, changed, objectHref, objectWords, type AuditItem } from '../lib/audit';
   import { oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
 
   interface Props {
     items: AuditItem[];
+    names?: Names;
     /** Leaves the object out, where all entries are of one. */
     ofOne?: boolean;
   }
-  const { items, ofOne = false }: Props = $props();
+  const { items, names = {}, ofOne = false }: Props = $props();
+  let unfolded = $state<string | null>(null);
 </script>
 
 <ol>
   {#each items as item (item.id)}
     {@const href = objectHref(item.object)}
+    {@const { object, rest, link } = sentenceOf(item, names)}
+    {@const changes = changed(item.before, item.after)}
     <li>
-      <span class="when"><Age time={item.at} /></span>
-      <span class="what">
+      <span class="muted"><Age time={item.at} /></span>
+      <p>
         <span title={item.address}>{oneLine(item.actor.name)}{item.actor.kind === 'token' ? ' (API token)' : ''}</span>
-        <strong title={oneLine(item.action)}>{oneLine(actionWords(item.action))}</strong>
-        {#if item.action.startsWith('session.')}<!-- who signed in is who did it -->{:else if ofOne}this {objectWords(item.object.split('/')[0] ?? '')}{:else if href}<a {href}><bdi>{oneLine(objectWords(item.object), 80)}</bdi></a>{:else}<bdi>{oneLine(objectWords(item.object), 80)}</bdi>{/if}
-      </span>
-      {#if changed(item.before, item.after).length > 0}
-        <ul class="changes">
-          {#each changed(item.before, item.after) as { field, from, to } (field)}
-            <li><span class="muted">{visible(field)}</span> {#if from !== null}<del><bdi>{oneLine(from)}</bdi></del>{/if}{#if from !== null && to !== null}{' → '}{/if}{#if to !== null}<ins><bdi>{oneLine(to)}</bdi></ins>{/if}</li>
+        <strong title={oneLine(item.action)}>{oneLine(actionWords(item.action))}</strong>{object ? ' ' : ''}{#if ofOne}this {objectWords(item.object.split('/')[0] ?? '')}{:else if href && object}<a {href}><bdi>{oneLine(object, 120)}</bdi></a>{:else}<bdi>{oneLine(object, 120)}</bdi>{/if}<bdi>{oneLine(rest, 300)}</bdi>
+        {#if link}<a href={link.href}>{link.name}</a>{/if}
+      </p>
+      {#if changes.length > 0}<button type="button" aria-expanded={unfolded === item.id} onclick={() => (unfolded = unfolded === item.id ? null : item.id)}>Details</button>{/if}
+      {#if unfolded === item.id}
+        <ul>
+          {#each changes as { field, from, to }, at (at)}
+            <li><span class="muted">{visible(field)}</span> {#if from !== null}<del><bdi>{oneLine(from, 1000)}</bdi></del>{/if}{from !== null && to !== null ? ' → ' : ''}{#if to !== null}<ins><bdi>{oneLine(to, 1000)}</bdi></ins>{/if}</li>
           {/each}
         </ul>
       {/if}
@@ -34,15 +40,15 @@
 </ol>
 
 <style>
-  ol > li { display: grid; grid-template-columns: 88px minmax(0, 1fr); padding: 6px 0; border-bottom: 1px solid var(--line); font-size: var(--size); }
-  .when { color: var(--text-muted); }
-  .what { display: flex; flex-wrap: wrap; gap: 0 var(--u2); overflow-wrap: anywhere; }
+  ol > li { display: grid; grid-template-columns: 80px minmax(0, 1fr) auto; align-items: baseline; gap: 0 var(--u2); padding: 6px 0; font-size: var(--size); overflow-wrap: anywhere; }
+  ol > li + li { border-top: 1px solid var(--line); }
   strong { font-weight: 600; }
-  .changes { grid-column: 2; display: flex; flex-wrap: wrap; gap: 0 var(--u4); font-size: var(--size-small); overflow-wrap: anywhere; }
+  button { min-height: 24px; padding: 0; border: 0; background: none; color: var(--text-muted); font-size: var(--size-small); text-decoration: underline dotted; cursor: pointer; }
+  ul { grid-column: 2 / -1; font-size: var(--size-small); }
   del { color: var(--bad); }
   ins { color: var(--ok); text-decoration: none; }
   @media (max-width: 640px) {
-    ol > li { grid-template-columns: minmax(0, 1fr); }
-    .changes { grid-column: 1; }
+    p, ul { grid-column: 1 / -1; order: 1; }
+    button { grid-column: 3; }
   }
 </style>

@@ -10,13 +10,15 @@
     text: string;
     problems: Problem[];
     onchange: (text: string) => void;
+    /** Completion: the keys to offer below a path. */
+    keys?: (path: string[]) => string[];
   }
-  const { name, text, problems, onchange }: Props = $props();
+  const { name, text, problems, onchange, keys }: Props = $props();
   let host: HTMLElement;
   let editor: Editor | null = null;
 
   $effect(() => {
-    editor = untrack(() => new Editor({ host, label: 'File contents', onchange: (changed) => onchange(changed) }, name, text));
+    editor = untrack(() => new Editor({ host, label: 'File contents', onchange: (changed) => onchange(changed), keys: (path) => keys?.(path) ?? [] }, name, text));
     return () => editor?.end();
   });
   $effect(() => {
@@ -39,7 +41,7 @@
 </script>
 
 <div class="host" bind:this={host}></div>
-<p class="muted small">Tab indents; Esc, then Tab leaves the editor. Ctrl-F searches.</p>
+<p class="muted small">Tab indents; Esc, then Tab leaves the editor. Ctrl-F searches.{keys ? ' Ctrl-Space completes.' : ''}</p>
 
 <style>
   .host { min-width: 0; }

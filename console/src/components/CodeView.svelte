@@ -2,6 +2,7 @@
      read as markup. -->
 <script lang="ts">
   import { hangClass, visible } from '../lib/text';
+  import { tokensOf } from '../lib/yaml-tokens';
   import CopyButton from './CopyButton.svelte';
 
   interface Props {
@@ -14,6 +15,7 @@
   }
   const { text, name, fold = 32, numbers = true }: Props = $props();
   const lines = $derived(visible(text).replace(/\n$/, '').split('\n'));
+  const yaml = $derived(/\.ya?ml$|^unnamed file$/.test(name));
   let open = $state(false);
   // Folding a handful of lines away would save nothing.
   const folds = $derived(lines.length > fold + 8);
@@ -32,7 +34,7 @@
       {#if numbers}<pre class="gutter" aria-hidden="true">{shown.map((_, index) => index + 1).join('\n')}</pre>{/if}
       <pre class="text">{shown.join('\n')}</pre>
     {:else}
-      <pre class="text" class:numbered={numbers}>{#each shown as line, at (at)}<span class={hangClass(line)}>{line}{at < shown.length - 1 ? '\n' : ''}</span>{/each}</pre>
+      <pre class="text" class:numbered={numbers}>{#each shown as line, at (at)}<span class={hangClass(line)}>{#if yaml}{#each tokensOf(line) as [kind, part], index (index)}{#if kind}<span class={kind}>{part}</span>{:else}{part}{/if}{/each}{:else}{line}{/if}{at < shown.length - 1 ? '\n' : ''}</span>{/each}</pre>
     {/if}
   </div>
   {#if folds}
@@ -49,6 +51,10 @@
   /* So few are shown whole, however long they are. */
   .whole { max-height: none; }
   pre { line-height: 18px; }
+  .key { color: var(--accent); }
+  .string { color: var(--ok); }
+  .literal { color: var(--warn); }
+  .comment { color: var(--text-muted); }
   .gutter {
     position: sticky; left: 0; padding: 0 var(--u2) 0 var(--u3); text-align: right; color: var(--text-muted);
     background: var(--bg-sunk); user-select: none;

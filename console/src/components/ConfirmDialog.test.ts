@@ -23,7 +23,7 @@ test('a refusal is told and the dialog stays', async () => {
   const act = () => Promise.reject(new ApiError(409, 'in use', 'assigned once'));
   const { getByRole, findByText } = render(ConfirmDialog, { title: 'Delete?', action: 'Delete', act, onclose, children: words('x') });
   await fireEvent.submit(getByRole('button', { name: 'Delete', hidden: true }).closest('form')!);
-  await findByText('Action failed: in use');
+  await findByText('assigned once');
   expect(onclose).not.toHaveBeenCalled();
 });
 

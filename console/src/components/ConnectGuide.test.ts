@@ -5,7 +5,7 @@ import ConnectGuide from './ConnectGuide.svelte';
 
 test('every kind of agent has its tab', async () => {
   const { getAllByRole, getByRole, getByText, queryByText } = render(ConnectGuide);
-  expect(getAllByRole('tab').map((tab) => tab.textContent)).toEqual(['Collector with supervisor', 'Upstream supervisor', 'Collector with extension', 'Client library', 'Host', 'Demo']);
+  expect(getAllByRole('tab').map((tab) => tab.textContent)).toEqual(['Linux', 'Docker', 'Kubernetes', 'Upstream supervisor', 'Collector with extension', 'Client library', 'Host', 'Demo']);
   await fireEvent.click(getByRole('tab', { name: 'Host' }));
   expect(getByRole('link', { name: 'Generate a join command' }).getAttribute('href')).toBe('/hosts/add');
   expect(queryByText(/enrolment token/)).toBeNull();

@@ -34,7 +34,7 @@
 
 <style>
   dialog {
-    width: min(520px, calc(100vw - 32px)); padding: 0; border: 1px solid var(--line-control); border-radius: var(--radius);
+    width: min(520px, calc(100vw - 32px)); padding: 0; border: 1px solid var(--line); border-radius: var(--radius-panel);
     background: var(--bg); color: var(--text);
   }
   dialog::backdrop { background: rgb(0 0 0 / 45%); }

@@ -1,21 +1,41 @@
-<!-- Writing the files of a configuration: tabs, the editor, and what the server finds wrong while it is written. -->
+<!-- Writing the files of a configuration: tabs, the editor with completion, problems, and the pipeline graph beside them. -->
 <script lang="ts">
   import type { DraftFile, Problem } from '../lib/configs';
   import type { DraftCheck } from '../lib/draft-check.svelte';
+  import { draftPipelines, isYaml } from '../lib/draft-yaml';
+  import type { Pipeline } from '../lib/pipelines';
+  import { count } from '../lib/text';
+  import type { Vocabulary } from '../lib/vocabulary';
   import CodeEditor from './CodeEditor.svelte';
   import FileTabs from './FileTabs.svelte';
+  import PipelineGraph from './PipelineGraph.svelte';
   import ProblemList from './ProblemList.svelte';
+  import Section from './Section.svelte';
 
   interface Props {
     files: DraftFile[];
     check: DraftCheck;
+    vocabulary: Vocabulary | null;
     onchange: (files: DraftFile[]) => void;
   }
-  const { files, check, onchange }: Props = $props();
+  const { files, check, vocabulary, onchange }: Props = $props();
   let chosen = $state(0);
   const open = $derived(Math.min(chosen, files.length - 1));
   const file = $derived(files[open] ?? { name: '', body: '' });
   let editor: CodeEditor;
+  let pipelines = $state.raw<Pipeline[]>([]);
+  let hints = $state.raw<Problem[]>([]);
+  const problems = $derived([...check.problems, ...hints]);
+
+  // Parsing waits for a pause in typing, and the graph keeps its last valid state.
+  $effect(() => {
+    const [draft, known] = [files, vocabulary];
+    const timer = setTimeout(() => {
+      pipelines = draftPipelines(draft) ?? pipelines;
+      hints = draft.flatMap((one) => (known && isYaml(one.name) ? known.problems(one) : []));
+    }, 200);
+    return () => clearTimeout(timer);
+  });
 
   function write(body: string): void {
     onchange(files.map((one, at) => (at === open ? { ...one, body } : one)));
@@ -29,12 +49,26 @@
   }
 </script>
 
-<div class="draft">
-  <FileTabs {files} {open} problems={check.problems} onopen={(at) => (chosen = at)} {onchange} />
-  <CodeEditor bind:this={editor} name={`${open}\n${file.name}`} text={file.body} problems={check.problems.filter((one) => one.file === file.name)} onchange={write} />
-  <ProblemList problems={check.problems} state={check.state} ongo={go} />
+<div class:two={pipelines.length > 0}>
+  <div class="draft">
+    <FileTabs {files} {open} {problems} onopen={(at) => (chosen = at)} {onchange} />
+    <CodeEditor
+      bind:this={editor} name={`${open}\n${file.name}`} text={file.body} problems={problems.filter((one) => one.file === file.name)} onchange={write}
+      keys={isYaml(file.name) ? (path) => vocabulary?.keys(path) ?? [] : undefined} />
+    <ProblemList {problems} state={check.state} ongo={go} />
+    {#if check.state === 'checked'}
+      <p class="muted small">
+        Checked: syntax, and references to components and secrets{vocabulary?.builds ? `; component types, against ${count(vocabulary.builds, 'connected Collector')}` : ''}.
+        Not checked: {vocabulary?.builds ? '' : 'component types, '}settings and their values. Only the agent can validate those.
+      </p>
+    {/if}
+  </div>
+  {#if pipelines.length > 0}<div><Section title="Pipelines"><PipelineGraph {pipelines} /></Section></div>{/if}
 </div>
 
 <style>
+  @media (min-width: 901px) {
+    .two { grid-template-columns: repeat(2, minmax(0, 1fr)); }
+  }
   .draft { display: grid; gap: var(--u2); grid-template-columns: minmax(0, 1fr); }
 </style>

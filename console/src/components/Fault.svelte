@@ -13,11 +13,13 @@
     children?: Snippet;
   }
   const { what, error, children }: Props = $props();
-  const reason = $derived(error?.status === 412 ? 'modified by another user' : error?.status === 0 ? 'server unreachable' : (error?.title ?? ''));
+  /** Other failures are explained by the server's message, not by the name of their status code. */
+  const REASONS: Record<number, string> = { 0: 'server unreachable', 403: 'not permitted', 412: 'modified by another user' };
+  const reason = $derived(REASONS[error?.status ?? -1]);
 </script>
 
 {#if error}
-  <Notice tone="bad" title="{what}: {reason}">
+  <Notice tone="bad" title={reason ? `${what}: ${reason}` : what}>
     {#if error.status === 412}The latest version has been loaded. Review it and try again.{:else}<bdi>{visible(error.message)}</bdi>{/if}
     {#if children}{@render children()}{/if}
   </Notice>

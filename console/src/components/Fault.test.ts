@@ -10,3 +10,8 @@ test('what somebody else changed is told as that', async () => {
   await rerender({ error: new ApiError(412, 'changed-meanwhile', 'x') });
   getByText('It was not paused: modified by another user');
 });
+
+test("a refusal shows the server's reason, not the name of its status", () => {
+  const { container } = render(Fault, { what: 'Action failed', error: new ApiError(422, 'Unprocessable Entity', 'the name is too long') });
+  expect(container.textContent.trim()).toBe('Action failed the name is too long');
+});

@@ -6,7 +6,7 @@
   import { router } from '../lib/router.svelte';
   import { oneLine } from '../lib/text';
   import Dialog from './Dialog.svelte';
-  import Notice from './Notice.svelte';
+  import Fault from './Fault.svelte';
 
   const { agent }: { agent: AgentDetail } = $props();
   const id = $props.id();
@@ -41,7 +41,7 @@
   <Dialog title="Forget {name}?" onclose={() => (asking = false)}>
     <form onsubmit={forget}>
       <p>This deletes the agent's data and cannot be undone. Type <strong><bdi>{name}</bdi></strong> to confirm.</p>
-      {#if error}<Notice tone="bad" title="Could not forget the agent: {error.title}" raw={error.message} />{/if}
+      <Fault what="Could not forget the agent" {error} />
       <input class="field" aria-label="Agent name" bind:value={typed} autocomplete="off" spellcheck="false" />
       <button type="submit" class="button danger" disabled={typed.trim() !== name}>Forget {name}</button>
     </form>

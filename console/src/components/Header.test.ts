@@ -6,7 +6,7 @@ import { live } from '../lib/live.svelte';
 import Header from './Header.svelte';
 
 test('shows the menu state and a lost event stream', () => {
-  const { getByRole, getByText } = render(Header, { menuOpen: true, onmenu: () => {}, onhelp: () => {} });
+  const { getByRole, getByText } = render(Header, { menuOpen: true, onmenu: () => {}, onhelp: () => {}, onsearch: () => {} });
   expect(getByRole('button', { name: 'Menu' }).getAttribute('aria-expanded')).toBe('true');
   live.status = 'lost';
   flushSync();

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Health } from '../lib/api';
   import { healthWord } from '../lib/states';
-  import { visible } from '../lib/text';
+  import { plain, visible } from '../lib/text';
   import Age from './Age.svelte';
   import HealthTree from './HealthTree.svelte';
   import StatusMark from './StatusMark.svelte';
@@ -15,7 +15,9 @@
   const { name, health, depth = 0 }: Props = $props();
   const parts = $derived(Object.entries(health.components ?? {}));
   const startsOpen = $derived(depth === 0 || holdsTrouble(health));
-  const attributes = $derived((health.attributes ?? []).map(({ key, value }) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`));
+  const attributes = $derived((health.attributes ?? []).map(({ key, value }) => `${key}=${plain(value)}`));
+  /** The Collector's "StatusRecoverableError" is "recoverable error". */
+  const status = $derived(health.status.replace(/^Status([A-Z][A-Za-z]+)$/, (_, name: string) => name.replace(/\B(?=[A-Z])/g, ' ').toLowerCase()));
   // Hostile reports nest without end; beyond this the rest is counted, not drawn.
   const DEEPEST = 12;
 
@@ -28,7 +30,7 @@
 {#snippet line()}
   <StatusMark kind="health" word={healthWord(health.healthy)} />
   <bdi class="name">{visible(name)}</bdi>
-  {#if health.status}<span class="muted">{visible(health.status)}</span>{/if}
+  {#if health.status && health.status !== 'StatusOK'}<span class="muted">{visible(status)}</span>{/if}
   {#if health.status_time && (depth === 0 || !health.healthy)}<span class="muted small">reported <Age time={health.status_time} /></span>{/if}
   {#if attributes.length > 0}<span class="muted small"><bdi>{visible(attributes.join(', '))}</bdi></span>{/if}
   {#if health.last_error}<span class="error">{visible(health.last_error)}</span>{/if}

@@ -1,4 +1,4 @@
-<!-- A page whose script is fetched when it is first shown. A tab that outlived an upgrade of the server asks for a script
+<!-- A page or part whose script is fetched when it is first shown. A tab that outlived an upgrade of the server asks for a script
      that is gone: that is said, with what to do. -->
 <script lang="ts" module>
   import type { Component } from 'svelte';
@@ -14,7 +14,7 @@
 </script>
 
 {#await loading}
-  <p class="muted" role="status">Loading the page</p>
+  <p class="muted" role="status">Loading</p>
 {:then { default: Page }}
   <Page {...props} />
 {:catch cause}

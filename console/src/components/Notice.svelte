@@ -22,7 +22,7 @@
 
 <style>
   .notice {
-    padding: var(--u2) var(--u3); border-left: 3px solid var(--accent); background: var(--accent-bg);
+    padding: var(--u2) var(--u3); border-left: 3px solid var(--accent); border-radius: var(--radius); background: var(--accent-bg);
     font-size: var(--size); overflow-wrap: anywhere;
   }
   .bad { border-color: var(--bad); background: var(--bad-bg); }

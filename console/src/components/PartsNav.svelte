@@ -1,4 +1,4 @@
-<!-- The parts of a service or project, each a page with an address of its own. -->
+<!-- Tabs of a section, project, service or agent, each a page with an address of its own. -->
 <script lang="ts">
   interface Props {
     label: string;

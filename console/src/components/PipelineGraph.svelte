@@ -1,83 +1,53 @@
-<!-- Pipelines as graphs: receivers fan in to the chain of processors, which fans out to exporters. Left to right where
-     there is room, else top to bottom. -->
+<!-- A Collector's pipelines as one graph: receivers, pipelines with their processors, exporters, and rates on the edges. -->
 <script lang="ts">
-  import { connects, rates, type Health, type Pipeline, type PipelineNode, type Role } from '../lib/pipelines';
+  import { LogIn, Send, Shuffle, Workflow, type IconNode } from 'lucide';
+  import { merged, type Box, type Pipeline, type PipelineNode } from '../lib/pipelines';
   import { healthWord } from '../lib/states';
   import { oneLine } from '../lib/text';
+  import FlowGraph from './FlowGraph.svelte';
+  import Icon from './Icon.svelte';
   import StatusMark from './StatusMark.svelte';
 
   const { pipelines }: { pipelines: Pipeline[] } = $props();
-  const COLUMN_PX = 150;
-  let width = $state(0);
+  const ICONS: Record<string, IconNode> = { receiver: LogIn, exporter: Send, connector: Shuffle };
+  /** Agents are untrusted, and the layout takes more than linear time. */
+  const MOST_EDGES = 300;
+  const graph = $derived(merged(pipelines));
 </script>
 
-{#snippet marks(change: string | null, health: Health | null)}
-  {#if change}<span class="change {change}">{change}</span>{/if}
-  {#if health}<StatusMark kind="health" word={healthWord(health.healthy)} detail={oneLine(health.status)} />{/if}
+{#snippet error({ health }: Pick<PipelineNode, 'health'>)}
+  {#if health?.error}<bdi class="error" title={oneLine(health.error, 1000)}>{oneLine(health.error, 160)}</bdi>{/if}
 {/snippet}
 
-{#snippet column(nodes: PipelineNode[], role: Role, signal: string)}
-  <ul class={role}>
-    {#each nodes as node, index (index)}
-      <li>
-        <div class="node {node.kind} {node.change ?? ''}" class:unhealthy={node.health?.healthy === false}>
-          <span class="muted">{node.kind} {oneLine(connects(node, role, pipelines) ?? '')}</span>
-          <bdi class="id mono">{oneLine(node.id, 120)}</bdi>
-          <span>{@render marks(node.change, node.health)}</span>
-          {#each rates(node, role, signal) as { text, loss } (text)}<span class:loss>{`${text} `}</span>{/each}
-          {#if node.health?.error}<bdi class="loss">{oneLine(node.health.error, 160)}</bdi>{/if}
-        </div>
-      </li>
-    {/each}
-  </ul>
-{/snippet}
-
-<div class="graph" bind:clientWidth={width}>
-  {#each pipelines as { name, signal, change, health, receivers, processors, exporters }, index (index)}
-    <div role="group" aria-label="Pipeline {oneLine(name)}">
-      <p class="name"><strong><bdi>{oneLine(name)}</bdi></strong> {@render marks(change, health)}</p>
-      <div class="flow" class:across={width >= (processors.length + 2) * COLUMN_PX}>
-        {@render column(receivers, 'receivers', signal)}
-        {#each processors as processor, at (at)}<span class="edge"></span>{@render column([processor], 'processors', signal)}{/each}
-        <span class="edge"></span>
-        {@render column(exporters, 'exporters', signal)}
-      </div>
-    </div>
+{#snippet node(box: Box)}
+  <p class="row muted">
+    <Icon icon={ICONS[box.kind] ?? Workflow} size={14} /> <span class="grow">{box.kind}</span>
+    {#if box.change}<strong class={box.change}>{box.change}</strong>{/if}
+    {#if box.health}<StatusMark kind="health" word={healthWord(box.health.healthy)} detail={oneLine(box.health.status)} />{/if}
+  </p>
+  <p class="id grow" title={oneLine(box.id)}><bdi>{oneLine(box.id, 120)}</bdi></p>
+  {#each box.processors as processor, at (at)}
+    <p class="row processor" title="processor {oneLine(processor.id)}">
+      <bdi class="grow">{oneLine(processor.id, 120)}</bdi>
+      {#if processor.change}<strong class={processor.change}>{processor.change}</strong>{/if}
+      {#if processor.health?.healthy === false}<StatusMark kind="health" word="unhealthy" />{/if}
+    </p>
+    {@render error(processor)}
   {/each}
-</div>
+  {#each box.notes as { text, loss }, at (at)}<p class="grow" class:removed={loss}>{`${text} `}</p>{/each}
+  {@render error(box)}
+{/snippet}
+
+{#if graph.edges.length + graph.nodes.length > MOST_EDGES}<p class="muted">These pipelines are too large to draw.</p>
+{:else}<FlowGraph label="Pipeline graph" {...graph} {node} />{/if}
 
 <style>
-  .graph { display: grid; gap: var(--u4); grid-template-columns: minmax(0, 1fr); --wire: 1px solid var(--line-control); }
-  .name { display: flex; flex-wrap: wrap; align-items: baseline; gap: var(--u2); padding-bottom: var(--u1); font-size: var(--size); overflow-wrap: anywhere; }
-  .flow { display: flex; flex-direction: column; max-width: 560px; }
-  ul { display: flex; flex-wrap: wrap; gap: var(--u2); min-width: 0; }
-  li { position: relative; flex: 1 1 120px; display: grid; }
-  .node { display: grid; align-content: start; padding: var(--u1) var(--u2); border: var(--wire); border-radius: var(--radius); background: var(--bg-sunk); font-size: var(--size-small); line-height: 18px; overflow-wrap: anywhere; }
-  .id { font-weight: 600; }
-  .connector { border-radius: var(--u3); }
-  .node.added { border-color: var(--ok); background: var(--ok-bg); }
-  .node.changed { border-color: var(--warn); background: var(--warn-bg); }
-  .node.removed { border-style: dashed; }
-  .node.removed, .node.unhealthy { border-color: var(--bad); background: var(--bad-bg); }
-  .node.removed .id { text-decoration: line-through; }
-  .change { font-size: var(--size-small); font-weight: 600; color: var(--warn); }
-  .change.added { color: var(--ok); }
-  .change.removed, .loss { color: var(--bad); }
-
-  .edge { position: relative; flex: none; align-self: center; height: var(--u4); border-left: var(--wire); }
-  .edge::after { content: ''; position: absolute; right: -3px; bottom: 1px; width: 7px; height: 7px; border-right: var(--wire); border-bottom: var(--wire); rotate: 45deg; }
-
-  .across { flex-direction: row; align-items: center; max-width: none; }
-  .across ul { flex: 0 1 190px; display: grid; grid-template-columns: minmax(0, 1fr); }
-  .across .edge { width: var(--u6); height: 0; border-left: 0; border-top: var(--wire); }
-  .across .edge::after { right: 1px; bottom: -3px; rotate: -45deg; }
-  /* Several receivers or exporters hang on a vertical bus, each by a short stub. */
-  .across .receivers li:not(:only-child) { padding-right: var(--u3); }
-  .across .exporters li:not(:only-child) { padding-left: var(--u3); }
-  .across li:not(:only-child)::before { content: ''; position: absolute; top: -4px; bottom: -4px; border-left: var(--wire); }
-  .across li:not(:only-child)::after { content: ''; position: absolute; top: 50%; width: var(--u3); border-top: var(--wire); }
-  .across li:first-child:not(:only-child)::before { top: 50%; }
-  .across li:last-child:not(:only-child)::before { bottom: 50%; }
-  .receivers li::before, .receivers li::after { right: 0; }
-  .exporters li::before, .exporters li::after { left: 0; }
+  .row { display: flex; align-items: center; gap: 6px; }
+  .grow { flex: 1; min-width: 0; overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
+  .id { font-size: var(--size-body); line-height: 20px; font-weight: 600; }
+  .processor { height: 24px; margin-top: var(--u1); padding: 2px var(--u2); border: 1px solid var(--line); border-radius: var(--radius); background: var(--bg-sunk); }
+  .added { color: var(--ok); }
+  .changed { color: var(--warn); }
+  .removed, .error { color: var(--bad); }
+  .error { display: block; height: 54px; overflow: hidden; overflow-wrap: anywhere; }
 </style>

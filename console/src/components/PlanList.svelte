@@ -1,5 +1,6 @@
 <!-- A plan before anything happens: what each service gets, what about it changes, how, and where. -->
 <script lang="ts">
+  import { changeWords } from '../lib/service-words';
   import type { Plan, PlannedService } from '../lib/services';
   import { count, number, oneLine, visible } from '../lib/text';
   import Notice from './Notice.svelte';
@@ -22,7 +23,7 @@
       <span class="sign" aria-hidden="true">{SIGNS[one.change] ?? '·'}</span>
       <div>
         <strong>{oneLine(one.name, 60)}</strong> <span class="word">{one.change}</span><span class="muted">: {what(one)}{one.hosts.length > 0 ? `, on ${one.hosts.map((host) => oneLine(host, 60)).join(', ')}` : ''}</span>
-        {#each one.changes as change, at (at)}<span class="change small"><bdi>{visible(change)}</bdi></span>{/each}
+        {#each one.changes as change, at (at)}<span class="change small"><bdi>{visible(changeWords(change))}</bdi></span>{/each}
       </div>
     </li>
   {/each}

@@ -22,7 +22,7 @@ test('it needs all three, and what the server refuses is told', async () => {
   await fireEvent.input(getByLabelText('User'), { target: { value: 'robot' } });
   await fireEvent.input(getByLabelText('Password or token'), { target: { value: 'hush' } });
   await fireEvent.submit(getByRole('button', { name: 'Save registry' }).closest('form')!);
-  await findByText('Could not save: not accepted');
+  await findByText('registry is a host name');
   expect(set).toHaveBeenCalledWith('a/b', 'robot', 'hush');
 });
 

@@ -1,6 +1,6 @@
 <!-- The releases of a service, the newest first: what each changed, who made it and why, and the way back to it. -->
 <script lang="ts">
-  import { toReleaseWords } from '../lib/service-words';
+  import { changeWords, toReleaseWords } from '../lib/service-words';
   import type { Release } from '../lib/services';
   import { number, oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
@@ -30,7 +30,7 @@
         {/if}
       </div>
       <p class="mono"><bdi>{oneLine(release.image, 160)}</bdi></p>
-      {#each release.changes as change, at (at)}<p class="small mono"><bdi>{visible(change)}</bdi></p>{/each}
+      {#each release.changes as change, at (at)}<p class="small mono"><bdi>{visible(changeWords(change))}</bdi></p>{/each}
       <p class="muted small"><Age time={release.created_at} /> by {oneLine(release.author, 60)}{#if release.message}: <bdi>{oneLine(release.message, 200)}</bdi>{/if}</p>
     </li>
   {/each}

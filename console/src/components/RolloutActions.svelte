@@ -4,8 +4,8 @@
   import type { Assignment } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { assignments, rollCommand, setCommand } from '../lib/assignments';
-  import { batchWords, formerOf, isStaged, selectorWords } from '../lib/rollout-words';
-  import { router } from '../lib/router.svelte';
+  import { batchWords, isStaged, selectorWords } from '../lib/rollout-words';
+  import { configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { formOf, formProblem, PRESELECTED, strategyOf } from '../lib/strategy';
@@ -21,12 +21,14 @@
     assignment: Assignment;
     etag: string | null;
     revisions: RevisionChoice[];
+    /** The revision to roll back to, if there is one. */
+    former: number | null;
     /** A revision to ask about at once, as a link to this page may say. */
     roll?: number | null;
     /** Something was done: the page is to be read anew. */
     ondone: () => void;
   }
-  const { assignment, etag, revisions, roll = null, ondone }: Props = $props();
+  const { assignment, etag, revisions, former, roll = null, ondone }: Props = $props();
   type Question = 'approve' | 'pause' | 'resume' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
   let asking = $state<Question | null>(null);
   let to = $state(0);
@@ -44,7 +46,6 @@
   const moving = $derived(assignment.state === 'rolling' || assignment.state === 'paused');
   const p = $derived(assignment.progress);
   const others = $derived(revisions.filter((one) => one.number !== assignment.revision));
-  const former = $derived(formerOf(assignment, revisions));
   const id = $derived(shellQuote(assignment.id));
   const named = (number: number): string => revisionName(revisions, number);
   /** What deleting with `clear` does. Other connection settings cannot be withdrawn. */
@@ -107,9 +108,10 @@
     {#if awaited}<button type="button" class="button primary" onclick={() => ask('approve')}>Approve next stage</button>{/if}
     {#if assignment.state === 'rolling'}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
     {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
+    {#if assignment.state === 'rolled back' && noun === 'configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
-      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former.revision)}>Roll back to {named(former.revision)}</button>{/if}
+      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>Roll back to {named(former)}</button>{/if}
       {#if !moving || assignment.state === 'paused'}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/if}
       <!-- Neither stands alone in a line. -->
       <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Edit</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
@@ -136,7 +138,7 @@
   </ConfirmDialog>
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>
-    <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it; roll back to revert them.</p>
+    <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it{former === null ? '' : '; roll back to revert them'}.</p>
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
   <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent ?? formProblem(form)} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
@@ -148,7 +150,7 @@
     </label>
     {@render batches()}
     {#if asking === 'roll'}<StrategyFields bind:form />{/if}
-    <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : pace}{asking === 'back' ? ', including failed agents' : ''}.{asking === 'back' && former && !former.settled ? ' This assignment has never rolled out that revision.' : ''} This supersedes any rollout in progress.</p>
+    <p>{count(p.eligible, 'agent')} will receive {named(to)}, {badPercent ? '' : pace}{asking === 'back' ? ', including failed agents' : ''}. This supersedes any rollout in progress.</p>
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}

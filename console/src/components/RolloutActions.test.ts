@@ -7,7 +7,7 @@ import { assignment } from '../testing/agents';
 import RolloutActions from './RolloutActions.svelte';
 
 const revision = (number: number) => ({ number, author: 'olga', message: `m${number}`, created_at: '2026-11-30T03:00:00.000Z', hash: '', files: [], assignments: 0 });
-const props = { assignment: assignment(), etag: '"4"', revisions: [3, 2, 1].map(revision), ondone: () => {} };
+const props = { assignment: assignment(), etag: '"4"', revisions: [3, 2, 1].map(revision), former: 2, ondone: () => {} };
 
 afterEach(() => {
   session.user = null;

@@ -16,14 +16,18 @@
     <a href={assignmentHref(assignment.id)}>{assignment.config} {revisionLabel(assignment)}</a>
     <span class="muted to">to <bdi>{oneLine(selectorWords(assignment.selector), 80)}</bdi></span>
   </div>
-  <StageBar {assignment} small />
-  <p class="small muted">{progressWords(assignment)}</p>
-  {#if assignment.pause}<p class="small pause">{assignment.pause.agent ? `${pausedAt(assignment.pause)}: ` : ''}{oneLine(assignment.pause.text)}</p>{/if}
+  {#if assignment.state !== 'rolling back' && assignment.state !== 'rolled back'}
+    <StageBar {assignment} small />
+    <p class="small muted">{progressWords(assignment)}</p>
+  {/if}
+  {#if assignment.pause}<p class="small pause" class:muted={assignment.pause.kind === 'operator'}>{assignment.pause.agent ? `${pausedAt(assignment.pause)}: ` : ''}{oneLine(assignment.pause.text)}</p>{/if}
 </div>
 
 <style>
   .rollout { display: grid; gap: var(--u1); padding: var(--u2) 0; border-bottom: 1px solid var(--line); font-size: var(--size); min-width: 0; }
+  .rollout:last-child { border-bottom: 0; }
   .line { display: flex; flex-wrap: wrap; gap: 0 var(--u3); align-items: baseline; }
   .to { overflow-wrap: anywhere; min-width: 0; }
-  .pause { color: var(--bad); overflow-wrap: anywhere; }
+  .pause { overflow-wrap: anywhere; }
+  .pause:not(.muted) { color: var(--bad); }
 </style>

@@ -11,14 +11,17 @@
   const id = $props.id();
 </script>
 
-<section aria-labelledby={id}>
+<section class="panel" aria-labelledby={id}>
   <h2 {id}>{title}</h2>
   {#if aside}<span class="muted small">{aside}</span>{/if}
   <div class="body">{@render children()}</div>
 </section>
 
 <style>
-  section { min-width: 0; }
+  section { min-width: 0; padding: var(--u3) var(--u4) var(--u4); }
   h2 { display: inline-block; margin-right: var(--u2); }
-  .body { margin-top: var(--u1); padding-top: var(--u1); border-top: 1px solid var(--line-control); }
+  .body { margin-top: var(--u2); }
+  @media (max-width: 640px) {
+    section { padding: var(--u2); }
+  }
 </style>

@@ -2,7 +2,7 @@
      what becomes of it is the deployment's page. -->
 <script lang="ts">
   import { deploymentHref, router } from '../lib/router.svelte';
-  import { between, fullName, scaleWords, toReleaseWords } from '../lib/service-words';
+  import { changeWords, between, fullName, scaleWords, toReleaseWords } from '../lib/service-words';
   import { services, type Deployment, type Release, type Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
@@ -69,7 +69,7 @@
     <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(target.image, 120)}</bdi>), one replica at a time. If a new replica fails, the current release is restored.</p>
     {#if steps.some((step) => step.changes.length > 0)}
       <p>{isBack ? 'Changes to revert:' : 'Changes to apply:'}</p>
-      <ul class="small">{#each steps as step (step.number)}{#each step.changes as change, at (at)}<li><span class="muted">release {step.number}</span> <bdi>{visible(change)}</bdi></li>{/each}{/each}</ul>
+      <ul class="small">{#each steps as step (step.number)}{#each step.changes as change, at (at)}<li><span class="muted">release {step.number}</span> <bdi>{visible(changeWords(change))}</bdi></li>{/each}{/each}</ul>
     {/if}
     <p class="muted">The next deployment of the project overrides this.</p>
   </ConfirmDialog>

@@ -5,12 +5,12 @@ import SideNav from './SideNav.svelte';
 
 const props = { page: 'revision', open: true, onnavigate: () => {} } as const;
 
-test('pages are grouped by Fleet, Hosts and Administration', () => {
+test('pages are grouped by Fleet, Hosting and Administration', () => {
   const { getByRole } = render(SideNav, props);
   const links = (name: string) => within(getByRole('group', { name })).getAllByRole('link').map((link) => link.textContent);
-  expect(links('Fleet')).toEqual(['Agents', 'Configurations', 'Assignments', 'Packages', 'Connection settings', 'Certificates', 'Connect']);
-  expect(links('Hosts')).toEqual(['Hosts', 'Services', 'Deployments', 'Builds', 'Images', 'Jobs', 'Volumes', 'Domains', 'Mesh']);
-  expect(links('Administration')).toEqual(['Audit log', 'Settings']);
+  expect(links('Fleet')).toEqual(['Agents', 'Configurations', 'Assignments', 'Packages']);
+  expect(links('Hosting')).toEqual(['Services', 'Hosts']);
+  expect(links('Administration')).toEqual(['Activity', 'Settings']);
 });
 
 test('a detail page marks its section as current', () => {

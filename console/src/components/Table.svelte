@@ -31,7 +31,7 @@
   const labelOf = (column: Column): string => column.label ?? column.head;
 </script>
 
-<div class="table" bind:clientWidth={width}>
+<div class="table panel" bind:clientWidth={width}>
   <table class="list" class:dense class:folds={parts.folded.length > 0}>
     <caption class="visually-hidden">{caption}</caption>
     <thead>
@@ -63,6 +63,11 @@
 
 <style>
   .table { min-width: 0; }
+  /* A table is a panel of its own unless it is inside one. */
+  :global(:is(.panel, dialog)) .table { border: 0; background: none; box-shadow: none; }
+  @media (min-width: 641px) {
+    .table:not(:global(:is(.panel, dialog) *)) :is(th, td):first-child { padding-left: var(--u3); }
+  }
   /* Both lines are one row to the eye. */
   .list .above td { border-bottom: 0; padding-bottom: 0; }
   .list .below td { padding-top: 0; }

@@ -37,7 +37,7 @@
   function options(): uPlot.Options {
     // A canvas cannot use CSS variables, so the theme's colours are read from the element.
     const { color, accentColor, borderTopColor, outlineColor } = getComputedStyle(element);
-    const axis = { stroke: color, grid: { stroke: borderTopColor, width: 1 }, ticks: { show: false }, font: '11px system-ui, sans-serif' };
+    const axis = { stroke: color, grid: { stroke: borderTopColor, width: 1 }, ticks: { show: false }, font: `11px ${getComputedStyle(element).fontFamily}` };
     const drawn = [...caption.querySelectorAll('svg')].map((swatch, index) => ({
       stroke: getComputedStyle(swatch).color, dash: DASHES[index], width: 2, points: { show: false }, ...(counts && { paths: uPlot.paths.stepped?.({ align: 1 }) }),
     }));

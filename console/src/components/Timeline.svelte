@@ -1,7 +1,8 @@
 <!-- What happened to one agent, the newest first, each turn with its cause: a person, a program, a rollout, or the agent
      itself. Read again when the agent changes. -->
 <script lang="ts">
-  import { actionWords, changed, objectHref, objectWords } from '../lib/audit';
+  import { factsOf } from '../lib/activity';
+  import { actionWords, objectHref, objectWords } from '../lib/audit';
   import { history, turnOf } from '../lib/history';
   import { count, oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -23,36 +24,26 @@
   {#each shown as item, at (at)}
     {@const turn = turnOf(item)}
     {@const href = item.object === `agent/${uid}` ? null : objectHref(item.object)}
-    {@const changes = item.actor ? changed(item.before, item.after) : []}
+    {@const facts = item.actor ? factsOf(item) : ''}
     <li>
       <span class="when"><Age time={item.at} /></span>
       <span class="what">
         {#if turn}<span class="muted">{href ? 'rollout' : 'agent'}</span> <strong>{oneLine(turn)}</strong>{:else}<span>{oneLine(item.actor?.name ?? '')}{item.actor?.kind === 'token' ? ' (API token)' : ''}</span> <strong title={oneLine(item.action)}>{oneLine(actionWords(item.action))}</strong>{/if}
-        {#if href}<a {href}><bdi>{oneLine(objectWords(item.object), 80)}</bdi></a>{:else if !turn}it{/if}
+        {#if href}<a {href}><bdi>{oneLine(objectWords(item.object), 80)}</bdi></a>{:else if !turn}this agent{/if}
+        {#if facts}<span class="muted"><bdi>{oneLine(facts)}</bdi></span>{/if}
         {#if item.text}<span class="muted"><bdi>{visible(item.text)}</bdi></span>{/if}
       </span>
-      {#if changes.length > 0}
-        <ul class="changes">
-          {#each changes as { field, from, to } (field)}
-            <li><span class="muted">{visible(field)}</span> {#if from !== null}<del><bdi>{oneLine(from)}</bdi></del>{/if}{#if from !== null && to !== null}{' → '}{/if}{#if to !== null}<ins><bdi>{oneLine(to)}</bdi></ins>{/if}</li>
-          {/each}
-        </ul>
-      {/if}
     </li>
   {/each}
 </ol>
-{#if items.length > FEW}<button type="button" class="button plain" onclick={() => (all = !all)}>{all ? 'Show fewer' : `Show all ${count(items.length, 'turn')}`}</button>{/if}
+{#if items.length > FEW}<button type="button" class="button plain" onclick={() => (all = !all)}>{all ? 'Show fewer' : `Show all ${count(items.length, 'event')}`}</button>{/if}
 
 <style>
   ol > li { display: grid; grid-template-columns: 88px minmax(0, 1fr); padding: 6px 0; border-bottom: 1px solid var(--line); font-size: var(--size); }
   .when { color: var(--text-muted); }
   .what { display: flex; flex-wrap: wrap; gap: 0 var(--u2); overflow-wrap: anywhere; min-width: 0; }
   strong { font-weight: 600; }
-  .changes { grid-column: 2; display: flex; flex-wrap: wrap; gap: 0 var(--u4); font-size: var(--size-small); overflow-wrap: anywhere; }
-  del { color: var(--bad); }
-  ins { color: var(--ok); text-decoration: none; }
   @media (max-width: 640px) {
     ol > li { grid-template-columns: minmax(0, 1fr); }
-    .changes { grid-column: 1; }
   }
 </style>

@@ -14,6 +14,7 @@ test('what others did is told with who it was and what changed, and leads there'
   await findByText('olga');
   getByTitle('assignment.set-revision');
   expect(getByRole('link', { name: 'assignment 7' }).getAttribute('href')).toBe('/assignments/7');
+  getByText('revision 2');
   getByText('connected');
   getByText('by websocket from 10.1.0.7:4711');
 });
@@ -21,7 +22,7 @@ test('what others did is told with who it was and what changed, and leads there'
 test('a long past is folded', async () => {
   vi.spyOn(history, 'timeline').mockResolvedValue({ items: Array.from({ length: 12 }, () => item) });
   const { findByRole, getAllByText } = render(Timeline, { uid: 'u' });
-  const more = await findByRole('button', { name: 'Show all 12 turns' });
+  const more = await findByRole('button', { name: 'Show all 12 events' });
   expect(getAllByText('connected')).toHaveLength(8);
   await fireEvent.click(more);
   expect(getAllByText('connected')).toHaveLength(12);

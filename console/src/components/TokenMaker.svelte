@@ -5,7 +5,7 @@
   import { tokenLines } from '../lib/snippets';
   import { absolute } from '../lib/time';
   import CodeView from './CodeView.svelte';
-  import Notice from './Notice.svelte';
+  import Fault from './Fault.svelte';
 
   const HOURS = 24;
   /** The token, kept by the page, so that it stays while tabs are changed. */
@@ -39,7 +39,7 @@
     <button type="submit" class="button" disabled={busy || label.trim() === ''}>Create token</button>
     <span class="muted">or run <code>muster tokens create {shellQuote(label.trim() || 'LABEL')} --expires {HOURS}h</code></span>
   </form>
-  {#if error}<Notice tone="bad" title="Could not create the token: {error.title}" raw={error.message} />{/if}
+  <Fault what="Could not create the token" {error} />
 {/if}
 
 <style>

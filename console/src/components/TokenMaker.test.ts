@@ -19,7 +19,7 @@ test('a refusal names the reason', async () => {
   vi.spyOn(api, 'createToken').mockRejectedValue(new ApiError(403, 'refused', 'not an administrator'));
   const { getByRole, findByText } = render(TokenMaker);
   await fireEvent.submit(getByRole('button', { name: 'Create token' }).closest('form')!);
-  await findByText('Could not create the token: refused');
+  await findByText('Could not create the token: not permitted');
   await findByText('not an administrator');
   vi.restoreAllMocks();
 });

@@ -22,7 +22,7 @@ test('a CSR that arrives while the dialog is open is not approved', async () => 
   await fireEvent.click(view.getByRole('button', { name: 'Approve edge' }));
   await view.rerender({ agent: { ...agent, csr_fingerprint: 'swapped' } });
   await fireEvent.submit(view.getByRole('button', { name: 'Approve' }).closest('form')!);
-  await view.findByText('Action failed: nothing changed');
+  await view.findByText(/^This action no longer applies/);
   expect(decide).toHaveBeenCalledWith({ action: 'approve', agents: ['u1'], csr_fingerprint: 'seen' });
 });
 

@@ -1,6 +1,6 @@
 <!-- How much of something is in use: a bar, and what is left in words. -->
 <script lang="ts">
-  import type { Use } from '../lib/host-words';
+  import { FULL, type Use } from '../lib/host-words';
 
   interface Props {
     /** Of what, for those who hear it. */
@@ -12,12 +12,10 @@
     old?: boolean;
   }
   const { of, use, small = false, old = false }: Props = $props();
-  /** From here on little is left. */
-  const FULL = 0.9;
 </script>
 
 {#if use}
-  <span class="use" class:small class:old title={`${of}: ${use.room}${old ? ', last known' : ''}`}>
+  <span class="use" class:small class:old class:disk={of === 'Disk'} title={`${of}: ${use.room}${old ? ', last known' : ''}`}>
     <svg viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true"><rect width="100" height="8" class="ground" /><rect width={use.share * 100} height="8" class={use.share >= FULL ? 'full' : 'used'} /></svg>
     <span class="amount">{use.used}</span>
     <span class="muted room">{small ? use.free : use.room}</span>
@@ -32,6 +30,7 @@
   .ground { fill: var(--line); }
   .used { fill: var(--accent); }
   .full { fill: var(--warn); }
+  .disk:not(.old) .full { fill: var(--bad); }
   @media (max-width: 480px) {
     .use:not(.small) { grid-template-columns: 40px max-content minmax(0, 1fr); }
   }

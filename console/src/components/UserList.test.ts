@@ -40,5 +40,5 @@ test('the last admin stays, and it is said why', async () => {
   vi.spyOn(access, 'changeUser').mockRejectedValue(new ApiError(409, 'the last admin', 'there must be one'));
   const { findByLabelText, findByText } = render(UserList);
   await fireEvent.change(await findByLabelText('Role of olga'), { target: { value: 'viewer' } });
-  await findByText('Action failed: the last admin');
+  await findByText('there must be one');
 });

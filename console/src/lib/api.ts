@@ -228,7 +228,7 @@ async function problem(answer: Response): Promise<ApiError> {
   return new ApiError(
     answer.status,
     title,
-    text(said.detail) ?? title,
+    text(said.detail) ?? 'the server, or a proxy in front of it, gave an unexpected response; try again',
     text(said.field),
     Number.isFinite(wait) ? wait : null,
     said,

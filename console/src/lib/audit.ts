@@ -1,7 +1,8 @@
 // The audit trail as the API has it, and its entries in words.
 import { api } from './api';
 import type { Schema } from './openapi';
-import { configHref, hostHref } from './router.svelte';
+import { configHref, deploymentHref, hostHref, projectHref, serviceHref } from './router.svelte';
+import { plain } from './text';
 import { absolute } from './time';
 
 export type AuditItem = Schema['AuditItem'];
@@ -10,6 +11,10 @@ export const FILTERS = ['actor', 'action', 'object', 'since', 'until'] as const;
 
 export const audit = {
   list: (filter: Record<string, string>): Promise<Schema['AuditPage']> => api.get(`/audit?${new URLSearchParams(Object.entries(filter).filter(([, value]) => value))}`),
+};
+
+const PAGES: Record<string, string> = {
+  user: '/settings', 'api-token': '/settings/tokens', token: '/settings/tokens', webhook: '/settings/webhooks', registry: '/settings/registries', 'config-secret': '/secrets', 'ingress-certificate': '/domains',
 };
 
 /** The page of the console for the object of an entry; null when it has none. */
@@ -28,7 +33,10 @@ export function objectHref(object: string): string | null {
   if (kind === 'host-upgrade') return '/upgrades';
   if (kind === 'domain') return '/domains';
   if (kind === 'join-token') return '/hosts/add';
-  return kind === 'user' || kind === 'api-token' || kind === 'webhook' ? '/settings' : null;
+  if (kind === 'project') return projectHref(id);
+  if (kind === 'service' && rest[0] && rest[1]) return serviceHref(rest[0], rest[1]);
+  if (kind === 'deployment') return deploymentHref(id);
+  return PAGES[kind ?? ''] ?? null;
 }
 
 /** What was done, as people say it, with what comes after the object where that is parted. The API's word is shown beside. */
@@ -80,7 +88,7 @@ const OBJECTS: Record<string, string> = {
 };
 const KINDS: Record<string, string> = {
   'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
-  config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token',
+  config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
 };
 
 /** "configuration web", "assignment 7". */
@@ -89,17 +97,16 @@ export function objectWords(object: string): string {
   return [KINDS[kind] ?? kind, rest.join('/')].filter(Boolean).join(' ');
 }
 
-/** A value for people: a moment that is stored in milliseconds is a time, a mapping is its pairs, a hash its beginning. */
+/** A value for people: a moment that is stored in milliseconds is a time, a mapping is its pairs. */
 function text(field: string, value: unknown): string | null {
   if (value === undefined || value === null) return null;
   if (field.endsWith('_at') && typeof value === 'number' && value > 0) return absolute(new Date(value).toISOString());
   if (typeof value === 'boolean') return value ? 'yes' : 'no';
   if (field.endsWith('percent')) return `${JSON.stringify(value)} %`;
-  if (field === 'hash' && typeof value === 'string') return value.slice(0, 12);
-  if (typeof value === 'string') return value === '' ? 'nothing' : value;
+  if (typeof value === 'string') return value || null;
   if (Array.isArray(value) && value.every((one) => typeof one === 'string')) return value.join(', ') || 'none';
   if (typeof value === 'object' && Object.values(value).every((one) => typeof one !== 'object' || Array.isArray(one)) && !Array.isArray(value)) return Object.entries(value).map(([key, one]) => `${key}=${one}`).join(', ') || 'none';
-  return JSON.stringify(value);
+  return plain(value);
 }
 
 /** "batch percent" is a batch. */

@@ -1,6 +1,7 @@
 // Configurations as the API has them: shapes, calls, and the commands that do the same. Pages hold no addresses of calls.
 import { api, type Tagged } from './api';
 import type { Schema } from './openapi';
+import { base64 } from './services';
 import { shellQuote } from './shell';
 
 export type DraftFile = Required<Pick<Schema['NewFile'], 'name' | 'body'>>;
@@ -36,6 +37,15 @@ export const configs = {
   describe: (name: string, description: string, etag: string | null): Promise<Tagged<ConfigDetail>> => api.write('PATCH', path(name), { description }, etag),
   remove: (name: string, etag: string | null): Promise<Tagged<void>> => api.write('DELETE', path(name), undefined, etag),
   importFrom: (agent: string, name: string): Promise<Tagged<ConfigDetail>> => api.write('POST', '/configs/import', { agent, name }),
+};
+
+export type ConfigSecret = Schema['ConfigSecret'];
+const secretPath = (name: string): string => `/config-secrets/${encodeURIComponent(name)}`;
+
+export const configSecrets = {
+  list: async (): Promise<ConfigSecret[]> => (await api.get<Schema['ConfigSecretList']>('/config-secrets')).items,
+  set: (name: string, value: string) => api.write('PUT', secretPath(name), { content: base64(new TextEncoder().encode(value)) }),
+  remove: (name: string) => api.write('DELETE', secretPath(name)),
 };
 
 /** The name of a file for people: many agents take a single file without one. */

@@ -1,6 +1,7 @@
 // The text editor: CodeMirror with YAML and JSON, the console's colours, and problems shown at their lines. It is put
 // into a shadow root, because there its styles are constructed sheets: the policy forbids the style elements that it
 // would add to the document. Loaded on demand, with the pages that write.
+import { autocompletion, type CompletionContext, type CompletionResult } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, indentWithTab } from '@codemirror/commands';
 import { json } from '@codemirror/lang-json';
 import { yaml } from '@codemirror/lang-yaml';
@@ -80,6 +81,8 @@ const look = EditorView.theme({
   '.cm-panels.cm-panels-bottom': { borderTop: '1px solid var(--line)' },
   '.cm-textfield, .cm-button': { color: 'var(--text)', backgroundColor: 'var(--bg)', backgroundImage: 'none', border: '1px solid var(--line-control)', borderRadius: 'var(--radius)' },
   '.cm-panel.cm-search [name=close]': { color: 'var(--text)' },
+  '.cm-tooltip': { color: 'var(--text)', backgroundColor: 'var(--bg)', border: '1px solid var(--line-control)' },
+  '.cm-tooltip-autocomplete ul li[aria-selected]': { color: 'var(--on-accent)', backgroundColor: 'var(--accent)' },
   '.cm-specialChar': { color: 'var(--bad)' },
   '.problem': { marginLeft: '24px', fontFamily: 'var(--font)', whiteSpace: 'normal' },
   '.problem.error': { color: 'var(--bad)' },
@@ -110,11 +113,33 @@ const typeOver = EditorView.domEventHandlers({
   },
 });
 
+/** The keys above a line, outermost first, going by indentation: the text need not be valid while it is typed. */
+export function pathAt(text: Text, line: number, indent: number): string[] {
+  const path: string[] = [];
+  for (let at = line - 1; at > 0 && indent > 0; at--) {
+    const [, lead, key] = /^(\s*(?:- )?)([\w./-]+):/.exec(text.line(at).text) ?? [];
+    if (lead === undefined || key === undefined || lead.length >= indent) continue;
+    path.unshift(key);
+    indent = lead.length;
+  }
+  return path;
+}
+
+function completeKeys({ state, pos, explicit }: CompletionContext, keys: (path: string[]) => string[]): CompletionResult | null {
+  const line = state.doc.lineAt(pos);
+  const [, lead, word] = /^(\s*(?:- )?)(\w*)$/.exec(line.text.slice(0, pos - line.from)) ?? [];
+  if (lead === undefined || word === undefined || (word === '' && !explicit)) return null;
+  const colon = line.text.includes(':') ? '' : ': ';
+  return { from: pos - word.length, options: keys(pathAt(state.doc, line.number, lead.length)).map((label) => ({ label, apply: label + colon })), validFor: /^\w*$/ };
+}
+
 export interface EditorOptions {
   /** The element that the editor fills. */
   host: HTMLElement;
   label: string;
   onchange: (text: string) => void;
+  /** The keys to offer below a path of keys. */
+  keys: (path: string[]) => string[];
 }
 
 export class Editor {
@@ -156,6 +181,7 @@ export class Editor {
       extensions: [
         lineNumbers(), highlightSpecialChars(), history(), drawSelection(), indentOnInput(), bracketMatching(), highlightActiveLine(), highlightSelectionMatches(),
         search(), indentUnit.of('  '), EditorState.tabSize.of(4), keymap.of([...defaultKeymap, ...searchKeymap, ...historyKeymap, indentWithTab]), language(name),
+        autocompletion({ icons: false, override: [(context) => completeKeys(context, this.#options.keys)] }),
         syntaxHighlighting(colours), look, problemField, typeOver, EditorView.lineWrapping,
         EditorView.contentAttributes.of({ 'aria-label': this.#options.label, 'aria-multiline': 'true' }),
         EditorView.updateListener.of((update) => {

@@ -2,6 +2,7 @@
 import { quoted } from './complete';
 import type { Host, HostChange, JoinToken } from './hosts';
 import { shellQuote } from './shell';
+import type { Mark } from './states';
 import { bytes, count, number, oneLine } from './text';
 import { span } from './time';
 
@@ -76,6 +77,20 @@ export const diskUse = (host: Pick<Host, 'disk_total_bytes' | 'disk_free_bytes'>
 /** The marks of a host: its state and what operators or a restore make of it. */
 export function marksOf(host: Host): string[] {
   return [host.state, ...(host.mode === 'normal' ? [] : [host.mode]), ...(host.adopting ? ['adopting'] : [])];
+}
+
+/** From this share on, a resource is nearly exhausted. */
+export const FULL = 0.9;
+
+/** Whether a host's problems affect its workloads: it is offline, its disk is full, or replicas are not ready. */
+export function isCritical(host: Host): boolean {
+  return host.problems.length > 0 && (host.state === 'offline' || host.ready < host.replicas || (diskUse(host)?.share ?? 0) >= FULL);
+}
+
+/** An online host with problems is not drawn green. */
+export function hostMark(host: Host, word: string): Mark | null {
+  if (word !== 'online' || host.problems.length === 0) return null;
+  return { word, shape: 'half', tone: isCritical(host) ? 'bad' : 'warn', means: `connected, with ${count(host.problems.length, 'problem')}` };
 }
 
 /** Whether the text is in what people know a host by. */

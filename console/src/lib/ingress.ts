@@ -12,6 +12,7 @@ export const routeName = ({ name, path }: Pick<Domain, 'name' | 'path'>): string
 
 export const ingress = {
   status: () => api.get<Ingress>('/ingress'),
+  change: (change: Schema['IngressChange']) => api.write('PATCH', '/ingress', change),
   domains: async () => (await api.get<Schema['DomainList']>('/domains')).items,
   addDomain: (domain: NewDomain) => api.write('POST', '/domains', domain),
   removeDomain: ({ name, path }: Domain) => api.write('DELETE', `/domains/${encodeURIComponent(name)}?${new URLSearchParams({ path })}`),

@@ -4,7 +4,8 @@ export type KeyAction = 'search' | 'help' | 'escape' | 'down' | 'up' | 'first' |
 
 /** For the help dialog; separate keys are parted by a space. */
 export const KEYS = [
-  { keys: '/', does: 'search' },
+  { keys: 'Ctrl K', does: 'find any page, action, agent, host or service' },
+  { keys: '/', does: 'search this page' },
   { keys: '↓ ↑', does: 'next and previous row of a table; Enter opens it' },
   { keys: 'Home End', does: 'first and last row' },
   { keys: 'g o', does: 'go to overview' },
@@ -13,7 +14,7 @@ export const KEYS = [
   { keys: 'g r', does: 'go to assignments' },
   { keys: 'g h', does: 'go to hosts' },
   { keys: 'g s', does: 'go to services' },
-  { keys: 'g y', does: 'go to audit log' },
+  { keys: 'g y', does: 'go to activity' },
   { keys: 'g t', does: 'go to settings' },
   { keys: 'g n', does: 'how to connect an agent' },
   { keys: 'Esc', does: 'close, clear the search, or go one level up' },

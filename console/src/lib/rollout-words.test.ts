@@ -39,12 +39,12 @@ test('an assignment that is done with failures does not look as if all were well
   expect(assignmentsSentence([{ ...done, progress: progress({ failed: 0 }) }], 1)).toBe('1 assignment, no rollouts in progress.');
 });
 
-test('the way back is what everybody had, else the revision before, else none', () => {
-  const history = [5, 3, 2].map((number) => ({ number }));
-  expect(formerOf({ revision: 5, settled_revision: 2 }, history)).toEqual({ revision: 2, settled: true });
-  expect(formerOf({ revision: 5, settled_revision: 5 }, history)).toEqual({ revision: 3, settled: false });
-  expect(formerOf({ revision: 5, settled_revision: null }, history)).toEqual({ revision: 3, settled: false });
-  expect(formerOf({ revision: 2, settled_revision: null }, history)).toBeNull();
+test('a rollback goes only to a revision that the assignment has rolled out', () => {
+  const trail = [{ before: { settled_revision: 5 } }, { before: { settled_revision: 2 } }, { before: null }];
+  expect(formerOf({ revision: 5, settled_revision: 2 }, [])).toBe(2);
+  expect(formerOf({ revision: 5, settled_revision: 5 }, trail)).toBe(2);
+  expect(formerOf({ revision: 5, settled_revision: 5 }, [{ before: null }])).toBeNull();
+  expect(formerOf({ revision: 5, settled_revision: null }, [])).toBeNull();
 });
 
 test('a pause says since when, why, and which agent on which host', () => {

@@ -1,6 +1,6 @@
 // An assignment and its rollout in words and in parts: the sentence of its page, what is counted, what each action does.
 import type { Assignment } from './api';
-import type { RevisionSummary } from './configs';
+import type { AuditItem } from './audit';
 import { markOf, type Mark } from './states';
 import { count, number, oneLine } from './text';
 import { ago } from './time';
@@ -49,17 +49,11 @@ export function assignmentMark(one: Assignment): Mark {
   return { word: `done, ${number(failed)} failed`, shape: 'cross', tone: 'bad', means: 'offered to all matching agents, but some failed to apply it' };
 }
 
-/** What stands between an assignment and what everybody had before it: the revision to go back to. `settled`: that is
- * what this assignment gave; else the revision before this one, which it has given to nobody. */
-export interface Former {
-  revision: number;
-  settled: boolean;
-}
-
-export function formerOf(one: Pick<Assignment, 'revision' | 'settled_revision'>, revisions: Pick<RevisionSummary, 'number'>[]): Former | null {
-  if (one.settled_revision !== null && one.settled_revision !== one.revision) return { revision: one.settled_revision, settled: true };
-  const before = Math.max(0, ...revisions.map(({ number }) => number).filter((number) => number < one.revision));
-  return before > 0 ? { revision: before, settled: false } : null;
+/** The revision to roll back to: the last earlier one that this assignment fully rolled out. `trail` is its audit history, newest first. */
+export function formerOf(one: Pick<Assignment, 'revision' | 'settled_revision'>, trail: Pick<AuditItem, 'before'>[]): number | null {
+  if (one.settled_revision !== one.revision) return one.settled_revision;
+  const settled = trail.map(({ before }) => (before as Partial<Assignment> | null)?.settled_revision);
+  return settled.find((revision) => typeof revision === 'number' && revision < one.revision) ?? null;
 }
 
 /** "Paused by itself 20 s ago: 1 agent failed." */

@@ -1,10 +1,11 @@
 // Addresses of pages: the current one as reactive state, moving to another, and links that move without a reload.
 
 export type Route =
-  | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'settings' | 'connect' | 'missing' }
+  | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'secrets' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
   | { page: 'packages' | 'connections' | 'certificates' | 'domains' | 'mesh' }
   | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' }
+  | { page: 'settings'; tab?: string }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
@@ -37,6 +38,10 @@ class Router {
 
 export const router = new Router();
 
+/** The project that the address limits a list to, or ''. */
+export const scope = (): string => new URLSearchParams(router.search).get('project') ?? '';
+export const inScope = ({ project }: { project: string }): boolean => scope() === '' || scope() === project;
+
 /** Pages with an address of one word. */
 const PLAIN: Record<string, Route> = {
   agents: { page: 'agents' },
@@ -51,6 +56,7 @@ const PLAIN: Record<string, Route> = {
   deployments: { page: 'deployments' },
   activity: { page: 'activity' },
   settings: { page: 'settings' },
+  secrets: { page: 'secrets' },
   packages: { page: 'packages' },
   connections: { page: 'connections' },
   certificates: { page: 'certificates' },
@@ -76,6 +82,7 @@ export function routeOf(path: string): Route {
   if (first === 'services' && third && fourth === undefined) return { page: 'service', project: second, service: third };
   if (first === 'services' && third && fourth === 'terminal') return { page: 'terminal', project: second, service: third };
   if (third !== undefined) return { page: 'missing' };
+  if (first === 'settings' && ['tokens', 'registries', 'webhooks', 'server', 'account'].includes(second)) return { page: 'settings', tab: second };
   if (first === 'hosts') return second === 'add' ? { page: 'add-host' } : { page: 'host', host: second };
   if (first === 'packages') return { page: 'package', name: second };
   if (first === 'connections') return { page: 'connection', name: second };

@@ -1,7 +1,7 @@
 // The sentences about services, deployments and plans.
 import { expect, test } from 'vitest';
 import { deployment, release, replica, service } from '../testing/services';
-import { awayWords, between, deploymentSentence, deployWords, fullReplicaName, replicaName, scaleWords, servicesSentence, stateWords, stepWords, tookWords, toReleaseWords } from './service-words';
+import { changeWords, awayWords, between, deploymentSentence, deployWords, fullReplicaName, replicaName, scaleWords, servicesSentence, stateWords, stepWords, tookWords, toReleaseWords } from './service-words';
 import type { Plan, PlannedService } from './services';
 
 test('how many services are as they should, and which are not, the worst first', () => {
@@ -60,4 +60,8 @@ test('scaling says what starts and stops; the way back says what lies between', 
   expect(scaleWords(service(), 3)).toBe('shop/web scales from 1 to 3 replicas: 2 replicas are started. Other replicas are not affected.');
   expect(scaleWords(service({ wanted: 2 }), 1)).toBe('shop/web scales from 2 to 1 replica: 1 replica is stopped and removed. Other replicas are not affected.');
   expect(between([4, 3, 2, 1].map((number) => release(number)), 4, 2).map((one) => one.number)).toEqual([4, 3]);
+});
+
+test('a plan says added and removed', () => {
+  expect(['variable LOG_LEVEL comes', 'job backup goes', 'mounts'].map(changeWords)).toEqual(['variable LOG_LEVEL added', 'job backup removed', 'mounts']);
 });

@@ -112,6 +112,11 @@ export function scaleWords(service: Service, replicas: number): string {
   return `${fullName(service)} scales from ${number(service.wanted)} to ${count(replicas, 'replica')}: ${what}. Other replicas are not affected.`;
 }
 
+/** A line of a plan or release. The server words additions and removals as "comes" and "goes". */
+export function changeWords(change: string): string {
+  return change.replace(/ comes$/, ' added').replace(/ goes$/, ' removed');
+}
+
 /** What lies between two releases: what each of them changed, the newest first. */
 export function between(releases: Release[], one: number, other: number): Release[] {
   const [low, high] = [Math.min(one, other), Math.max(one, other)];

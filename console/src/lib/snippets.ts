@@ -32,10 +32,19 @@ export interface Place {
 
 const CA = '/etc/otelcol/muster-ca.pem';
 
+/** The Collector release that Muster is tested with. */
+const COLLECTOR = '0.164.0';
+
+/** Installs otelcol-contrib from the OpenTelemetry project's releases, without a unit of its own. */
+export const INSTALL_COLLECTOR = `curl -fsSL "https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/v${COLLECTOR}/otelcol-contrib_${COLLECTOR}_linux_$(uname -m | sed 's/x86_64/amd64/;s/aarch64/arm64/').tar.gz" | tar -xz -C /usr/local/bin otelcol-contrib`;
+
+/** The install command with a WebSocket endpoint, over which the server can push changes at once. */
+export const overWebSocket = (command: string): string => command.replace("--server 'http", "--server 'ws");
+
 /** Its one step comes from the server: see SupervisorInstall.svelte. */
 const MUSTER_SUPERVISOR: Guide = {
   id: 'muster',
-  label: 'Collector with supervisor',
+  label: 'Linux',
   needsToken: true,
   note: 'Installs muster supervisor as a systemd unit. It runs the Collector unprivileged, applies the configuration you assign, and returns to the last healthy one if that fails.',
   steps: [],
@@ -57,7 +66,7 @@ export function guides(place: Place): Guide[] {
   const ws = place.endpoint.replace(/^http/, 'ws');
   const http = place.endpoint.replace(/^ws/, 'http');
   const trust: Trust = ws.startsWith('ws:') ? 'none' : place.ownAuthority ? 'own' : 'system';
-  return [MUSTER_SUPERVISOR, supervisor(ws, trust), extension(ws, trust), library(ws, http, trust), host(), demo()];
+  return [MUSTER_SUPERVISOR, docker(ws, trust), kubernetes(ws, trust), supervisor(ws, trust), extension(ws, trust), library(ws, http, trust), host(), demo()];
 }
 
 /** Whom agents trust: nobody (no TLS), this server's own authority, or those that their system trusts. */
@@ -72,9 +81,9 @@ function trustSteps(trust: Trust): Step[] {
   if (trust !== 'own') return [];
   return [
     {
-      says: "Copy the CA certificate from the server's data directory to the agent's machine.",
+      says: "Download the CA certificate above and install it on the agent's machine.",
       name: 'command to copy',
-      text: `scp SERVER:DATA_DIR/ca.pem ${CA}`,
+      text: `install -D -m 644 muster-ca.pem ${CA}`,
     },
   ];
 }
@@ -82,6 +91,68 @@ function trustSteps(trust: Trust): Step[] {
 function tlsLines(trust: Trust, indent: string): string {
   if (trust === 'system') return '';
   return `${indent}tls:\n${indent}  ${trust === 'own' ? `ca_file: ${CA}` : 'insecure: true'}\n`;
+}
+
+function docker(ws: string, trust: Trust): Guide {
+  const text = `server:
+  endpoint: ${ws}
+  headers:
+    Authorization: Bearer \${env:OPAMP_TOKEN}
+${trust === 'own' ? '  tls:\n    ca_file: /etc/muster/muster-ca.pem\n' : ''}capabilities:
+  accepts_remote_config: true
+  accepts_restart_command: true
+  reports_available_components: true
+agent:
+  executable: /otelcol-contrib
+  passthrough_logs: true
+storage:
+  directory: /var/lib/supervisor
+`;
+  const run = `docker run --detach --name collector --hostname "$(hostname)" --restart unless-stopped \\
+  --user 0 --env OPAMP_TOKEN --volume "$PWD":/etc/muster:ro --volume collector:/var/lib/supervisor \\
+  --volume "$(command -v muster)":/muster:ro --entrypoint /muster \\
+  otel/opentelemetry-collector-contrib:${COLLECTOR} supervisor --config /etc/muster/supervisor.yaml
+`;
+  return {
+    id: 'docker',
+    label: 'Docker',
+    needsToken: true,
+    note: "Runs this machine's muster binary as the supervisor inside the official Collector image. It drops root before it starts the Collector.",
+    steps: [
+      { says: `Save this in an empty directory${trust === 'own' ? ', together with the CA certificate from above' : ''}.`, name: 'supervisor.yaml', text },
+      { says: 'Start it from that directory. Add --publish for the ports that your receivers listen on.', name: 'command to start', text: run },
+    ],
+  };
+}
+
+function kubernetes(ws: string, trust: Trust): Guide {
+  const ca = `  env: [{name: SSL_CERT_FILE, value: /etc/muster/muster-ca.pem}]
+  volumes: [{name: ca, configMap: {name: muster-ca}}]
+  volumeMounts: [{name: ca, mountPath: /etc/muster}]
+`;
+  const text = `${trust === 'own' ? 'kubectl create configmap muster-ca --from-file muster-ca.pem\n' : ''}kubectl apply -f - <<EOF
+apiVersion: opentelemetry.io/v1alpha1
+kind: OpAMPBridge
+metadata:
+  name: muster
+spec:
+  endpoint: ${ws}
+  headers:
+    Authorization: Bearer $OPAMP_TOKEN
+  capabilities:
+    AcceptsRemoteConfig: true
+    ReportsEffectiveConfig: true
+    ReportsHealth: true
+    ReportsRemoteConfig: true
+${trust === 'own' ? ca : ''}EOF
+`;
+  return {
+    id: 'kubernetes',
+    label: 'Kubernetes',
+    needsToken: true,
+    note: "The OpenTelemetry Operator's OpAMP Bridge appears as one agent. Its configurations are OpenTelemetryCollector resources, so the starters and throughput do not apply.",
+    steps: [{ says: "With the Operator installed, create the Bridge. Its service account needs access to the cluster's OpenTelemetryCollector resources and pods.", name: 'command to start', text }],
+  };
 }
 
 function supervisor(ws: string, trust: Trust): Guide {

@@ -46,8 +46,8 @@ const ASSIGNMENT: Record<Schema['AssignmentState'], Mark> = {
   paused: { word: 'paused', shape: 'half', tone: 'bad', means: 'on hold until resumed, aborted or rolled back' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'offered to all matching agents' },
   aborted: { word: 'aborted', shape: 'cross', tone: 'idle', means: 'stopped; agents that received the revision keep it' },
-  'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'a gate failed; agents are returning to their previous revision' },
-  'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'a gate failed; agents returned to their previous revision' },
+  'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'a gate failed; agents are returning to what they ran before' },
+  'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'a gate failed; agents returned to what they ran before' },
   clearing: { word: 'clearing', shape: 'arrow', tone: 'idle', means: 'clearing its configuration from agents before deletion' },
 };
 

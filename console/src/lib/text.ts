@@ -15,6 +15,13 @@ export function oneLine(text: string, most = 200): string {
   return flat.length > most ? `${flat.slice(0, most - 1)}…` : flat;
 }
 
+/** Any JSON value without JSON's punctuation: "a, b" or "team: platform, zones: (a, b)". */
+export function plain(value: unknown, nested = false): string {
+  if (typeof value !== 'object' || value === null) return String(value ?? 'none');
+  const parts = Array.isArray(value) ? value.map((one) => plain(one, true)) : Object.entries(value).map(([key, one]) => `${key}: ${plain(one, true)}`);
+  return parts.length === 0 ? 'none' : nested ? `(${parts.join(', ')})` : parts.join(', ');
+}
+
 /** The text in parts: those at odd places are what was looked for, letter by letter as it stands. */
 export function marked(text: string, wanted: string): string[] {
   return wanted === '' ? [text] : text.split(wanted).flatMap((part, at) => (at === 0 ? [part] : [wanted, part]));

@@ -5,6 +5,17 @@ export type Usage = Schema['Usage'];
 
 export type Series = [times: number[], values: (number | null)[], ...more: (number | null)[][]];
 
+/** Several histories as one. The server samples all of them at the same moments. */
+export function sumOf(all: Usage[]): Usage {
+  const sums = new Map<number, UsagePoint>();
+  for (const point of all.flatMap(({ points }) => points)) {
+    const sum = sums.get(point.at);
+    if (!sum) sums.set(point.at, { ...point });
+    else for (const metric of ['cpu', 'memory_bytes', 'requests', 'errors'] as const) sum[metric] += point[metric];
+  }
+  return { interval_seconds: all[0]?.interval_seconds ?? 30, points: [...sums.values()].sort((one, other) => one.at - other.at) };
+}
+
 /** One metric since a time. Missing samples become a null, so that the chart shows a gap instead of a line. */
 export function seriesOf({ points, interval_seconds }: Usage, metric: keyof UsagePoint, since: number): Series {
   const [times, values]: Series = [[], []];

@@ -1,25 +1,32 @@
-<!-- Who did what: the audit trail with filters in the address, before and after, and its export. -->
+<!-- Who did what: the audit log with search, time presets and filters in the address, and its export. -->
 <script lang="ts">
   import AsCommand from '../components/AsCommand.svelte';
   import AuditList from '../components/AuditList.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import { readActivity } from '../lib/activity';
   import { api } from '../lib/api';
-  import { ACTIONS, actionSentence, audit, FILTERS } from '../lib/audit';
+  import { ACTIONS, actionSentence, FILTERS } from '../lib/audit';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { count } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
+  const PRESETS = { 'Last hour': 1, 'Last 24 hours': 24, 'Last 7 days': 168, 'Last 30 days': 720 };
   const asked = $derived(new URLSearchParams(router.search));
-  const filter = $derived(Object.fromEntries([...FILTERS, 'cursor' as const].map((key) => [key, asked.get(key) ?? ''])));
-  const filtered = $derived(FILTERS.some((key) => filter[key]));
-  const list = new Watched(() => audit.list(filter));
-  $effect(() => list.follow('configs', 'assignments'));
+  const text = $derived(asked.get('q') ?? '');
+  const hours = $derived(Object.values(PRESETS).find((preset) => String(preset) === asked.get('hours')));
+  const filter = $derived<Record<string, string>>({
+    ...Object.fromEntries([...FILTERS, 'cursor'].map((key) => [key, asked.get(key) ?? ''])),
+    ...(hours && { since: new Date(Date.now() + api.skew - hours * 3_600_000).toISOString() }),
+  });
+  const filtered = $derived(text !== '' || FILTERS.some((key) => filter[key]));
+  const list = new Watched(() => readActivity(filter, text), { gapMs: 300 });
+  $effect(() => list.follow('configs', 'assignments', 'projects'));
   $effect(() => {
-    void filter;
-    void list.now();
+    void [filter, text];
+    list.soon();
   });
   const sentence = $derived(!list.value ? null : list.value.total === 0 ? (filtered ? 'No matching events' : 'No activity yet') : `${count(list.value.total, 'event')}${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
   const words = $derived(FILTERS.filter((key) => filter[key]).map((key) => `--${key} ${shellQuote(filter[key] ?? '')}`));
@@ -27,13 +34,13 @@
   const exported = (format: string): string => `${api.base}/audit/export?${new URLSearchParams([['format', format], ...Object.entries(filter).filter(([key, value]) => value && key !== 'cursor')])}`;
 
   function change(part: Record<string, string>): void {
-    const to = new URLSearchParams(Object.entries({ ...filter, cursor: '', ...part }).filter(([, value]) => value));
-    router.go(`/activity${to.size ? `?${to}` : ''}`);
+    const to = new URLSearchParams(Object.entries({ ...Object.fromEntries(asked), cursor: '', ...part }).filter(([, value]) => value));
+    router.go(`/activity${to.size ? `?${to}` : ''}`, 'q' in part);
   }
 
   /** What a date field gives is the beginning of that day, here. */
   function day(key: 'since' | 'until', value: string): void {
-    change({ [key]: value ? new Date(`${value}T00:00:00`).toISOString() : '' });
+    change({ hours: '', [key]: value ? new Date(`${value}T00:00:00`).toISOString() : '' });
   }
   const dayOf = (time: string | undefined): string => {
     const at = new Date(time ?? '');
@@ -41,15 +48,22 @@
   };
 </script>
 
-<svelte:head><title>Audit log · Muster</title></svelte:head>
+<svelte:head><title>Activity · Muster</title></svelte:head>
 
 <div class="page">
   <header>
-    <PageTitle title="Audit log" summary={sentence} />
-    <p class="muted">The audit log records every change with before and after values. It stores revisions and hashes, never secrets or configuration contents.</p>
+    <PageTitle title="Activity" summary={sentence} />
+    <p class="muted">The audit log records every change, but never secrets or configuration contents.</p>
   </header>
   <div class="filters" role="search">
-    <label>Actor <input class="field" data-search value={filter.actor} onchange={(event) => change({ actor: event.currentTarget.value.trim() })} autocomplete="off" /></label>
+    <label class="text">Search <input class="field" type="search" data-search value={text} placeholder="name, user, message" oninput={(event) => change({ q: event.currentTarget.value })} autocomplete="off" /></label>
+    <label>Time
+      <select class="field" value={String(hours ?? '')} onchange={(event) => change({ hours: event.currentTarget.value, since: '', until: '' })}>
+        <option value="">{!hours && (filter.since || filter.until) ? 'Custom' : 'Any time'}</option>
+        {#each Object.entries(PRESETS) as [label, preset] (preset)}<option value={String(preset)}>{label}</option>{/each}
+      </select>
+    </label>
+    <label>Actor <input class="field" value={filter.actor} onchange={(event) => change({ actor: event.currentTarget.value.trim() })} autocomplete="off" /></label>
     <label>Action <input class="field" value={filter.action} list="actions" placeholder="assignment" onchange={(event) => change({ action: event.currentTarget.value.trim() })} autocomplete="off" /></label>
     <datalist id="actions">{#each ACTIONS as action (action)}<option value={action}>{actionSentence(action)}</option>{/each}</datalist>
     <label>Object <input class="field" value={filter.object} placeholder="config/web" onchange={(event) => change({ object: event.currentTarget.value.trim() })} autocomplete="off" /></label>
@@ -60,17 +74,19 @@
   <div class="actions">
     {#if session.whyNot('admin')}
       <span class="muted small">Export: {session.whyNot('admin')}</span>
+    {:else if text}<span class="muted small">Clear the search to export: an export applies only the other filters.</span>
     {:else}
       <a class="button" href={exported('csv')} download="audit.csv">Export CSV</a>
       <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
     {/if}
   </div>
   <Fault what="Could not load the audit log" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  {#if list.value && list.value.items.length > 0}
-    <AuditList items={list.value.items} />
+  {#if list.value}
+    {#if list.value.items.length > 0}<div class="panel events"><AuditList items={list.value.items} names={list.value.names} /></div>{/if}
+    {#if text && list.value.cursor}<p class="muted small">Searched {count(list.value.searched, 'event')}. Select Older to continue.</p>{/if}
     <nav class="actions" aria-label="Pagination">
       {#if filter.cursor}<button type="button" class="button" onclick={() => change({})}>Newest</button>{/if}
-      {#if list.value.next_cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.next_cursor ?? '' })}>Older</button>{/if}
+      {#if list.value.cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.cursor ?? '' })}>Older</button>{/if}
     </nav>
   {/if}
   <AsCommand command={['muster audit', ...words].join(' ')} call={curl(window.location.origin, `${api.base}/audit${query ? `?${query}` : ''}`)} />
@@ -79,6 +95,9 @@
 <style>
   .filters { display: flex; flex-wrap: wrap; gap: var(--u2) var(--u3); align-items: center; font-size: var(--size); }
   label { display: inline-flex; align-items: center; gap: var(--u2); color: var(--text-muted); }
+  .text { flex: 1 1 260px; }
+  .text input { flex: 1; }
+  .events { padding: var(--u1) var(--u4); }
   .field { color: var(--text); }
   @media (max-width: 640px) {
     label { display: grid; gap: 0; flex: 1 1 140px; }

@@ -6,6 +6,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import Notice from '../components/Notice.svelte';
+  import PartsNav from '../components/PartsNav.svelte';
   import Pipelines from '../components/Pipelines.svelte';
   import RestartAgent from '../components/RestartAgent.svelte';
   import StatusMark from '../components/StatusMark.svelte';
@@ -13,13 +14,15 @@
   import { clock } from '../lib/clock.svelte';
   import { live } from '../lib/live.svelte';
   import { Paced } from '../lib/paced';
-  import { agentHref } from '../lib/router.svelte';
+  import { agentHref, router } from '../lib/router.svelte';
   import { agentSentence } from '../lib/sentence';
   import { curl, shellQuote } from '../lib/shell';
   import { configWord, healthWord } from '../lib/states';
   import { oneLine } from '../lib/text';
 
   const { uid }: { uid: string } = $props();
+  const TABS = { '': 'Status', effective: 'Effective configuration', details: 'Details', messages: 'Messages' };
+  const tab = $derived(Object.keys(TABS).find((id) => id === new URLSearchParams(router.search).get('tab')) ?? '');
   let agent = $state.raw<AgentDetail | null>(null);
   let error = $state.raw<ApiError | null>(null);
   const paced = new Paced(700, load, 15_000);
@@ -78,12 +81,13 @@
       {:else if agent.replaces}
         <p class="small muted">Replaces <a href={agentHref(agent.replaces)}>an older agent</a>.</p>
       {/if}
-      <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'timeline', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
+      <RestartAgent {agent} />
     </header>
-    <RestartAgent {agent} />
-    <Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />
-    <AgentReport {agent} ondone={() => paced.soon()} />
-    <ForgetAgent {agent} />
+    <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
+    {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
+    <AgentReport {agent} {tab} ondone={() => paced.soon()} />
+    {#if tab === ''}<ForgetAgent {agent} />{/if}
+    <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'timeline', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
   {:else if !error}
     <h1>{name}</h1>
     <p class="muted" role="status">Loading agent</p>

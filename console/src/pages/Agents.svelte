@@ -9,8 +9,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import BulkBar from '../components/BulkBar.svelte';
   import ColumnPicker from '../components/ColumnPicker.svelte';
-  import ConnectGuide from '../components/ConnectGuide.svelte';
-  import Notice from '../components/Notice.svelte';
+  import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import SavedViews from '../components/SavedViews.svelte';
   import { columnsOf } from '../lib/agent-columns';
@@ -112,9 +111,9 @@
   {/if}
 
   {#if list.error && list.error.field !== 'selector'}
-    <Notice tone="bad" title={list.error.status === 0 ? 'Could not load the list.' : `Could not load the list: ${list.error.title}`} raw={list.error.message}>
+    <Fault what="Could not load the list" error={list.error}>
       <button type="button" class="button" onclick={showNew}>Try again</button>
-    </Notice>
+    </Fault>
   {/if}
 
   {#if !teaches}
@@ -130,7 +129,7 @@
 
   {#if teaches}
     <Arrivals />
-    <ConnectGuide />
+    <p><a class="button primary" href="/connect">Connect a Collector</a></p>
   {:else if empty}
     <p class="muted none">No matching agents <a href="/agents">Show all agents</a></p>
   {:else if list.rows.length > 0}

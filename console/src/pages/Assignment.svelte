@@ -19,11 +19,12 @@
   import { kindOf, revisionName, revisionsOf } from '../lib/assignable';
   import { assignments, rollCommand } from '../lib/assignments';
   import { audit } from '../lib/audit';
+  import { checklist } from '../lib/checklist.svelte';
   import { assignmentMark, assignmentSentence, formerOf, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { agentHref, assignmentHref, configHref, router } from '../lib/router.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { strategyFacts } from '../lib/strategy';
-  import { count, number, oneLine, visible } from '../lib/text';
+  import { count, matching, number, oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   const { id }: { id: string } = $props();
@@ -31,10 +32,11 @@
   const roll = $derived(Number(new URLSearchParams(router.search).get('roll')) || null);
 
   async function read() {
-    const [one, agents, failed, trail] = await Promise.all([
+    const [one, agents, failed, trail, rolls] = await Promise.all([
       assignments.get(id), assignments.agents(id, state), assignments.agents(id, 'failed'), audit.list({ object: `assignment/${id}`, limit: '20' }).catch(() => null),
+      audit.list({ object: `assignment/${id}`, action: 'assignment.set-revision' }).catch(() => null),
     ]);
-    return { ...one, agents, failed, trail, revisions: await revisionsOf(one.value.config) };
+    return { ...one, agents, failed, trail, rolls, revisions: await revisionsOf(one.value.config) };
   }
   const watched = new Watched(read);
   $effect(() => watched.follow(['assignments', id], 'agents'));
@@ -46,20 +48,20 @@
   const one = $derived(seen?.value ?? null);
   /** A title that ticks would be read out again and again. */
   const readAt = $derived(one ? Date.now() + api.skew : 0);
-  const former = $derived(one && seen ? formerOf(one, seen.revisions) : null);
+  const former = $derived(one && seen ? formerOf(one, seen.rolls?.items ?? []) : null);
   const facts = $derived<Fact[]>(one ? [
     { name: kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
     ...(one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
     ...(one.rollout_strategy ? strategyFacts(one.rollout_strategy) : []),
-    { name: 'Rollback target', value: former === null ? 'none: there is no earlier revision' : `${revisionName(seen?.revisions ?? [], former.revision)}, ${former.settled ? 'the last one fully rolled out' : 'the previous revision'}` },
+    { name: 'Rollback target', value: former === null ? 'none: this assignment has rolled out no earlier revision' : revisionName(seen?.revisions ?? [], former) },
     { name: 'Created', value: made },
     { name: 'Updated', value: changed },
   ] : []);
   const left = $derived(one ? [
     [one.progress.incapable, 'cannot accept it'] as const,
-    [one.progress.outranked, 'are pinned or have a higher-priority assignment'] as const,
+    [one.progress.outranked, one.progress.outranked === 1 ? 'is pinned or has a higher-priority assignment' : 'are pinned or have a higher-priority assignment'] as const,
   ].filter(([amount]) => amount > 0) : []);
 
   function show(word: string): void {
@@ -79,12 +81,13 @@
     <p>It may have been deleted. <a href="/assignments">View assignments</a></p>
   {:else}
     <header>
-      <p class="small"><a href="/assignments">Assignments</a></p>
-      <PageTitle title="Assignment {id}" summary={one && assignmentSentence(one)} />
-      {#if one}<p><StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} />{#if one.state === 'paused'}{' '}<span class="muted small">since <Age time={one.updated_at} /></span>{/if}</p>{/if}
+      <p class="small"><a href="/assignments">Assignments</a> / {oneLine(id, 40)}</p>
+      <PageTitle title={one ? `Rollout of ${one.config} ${revisionLabel(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} />
+      {#if one}<p><StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} /></p>{/if}
     </header>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one && seen}
+      {#if checklist.agent && one.kind === 'config'}<p><a href="/">Continue the Collector setup</a></p>{/if}
       {#if one.pause}
         <Notice tone={one.pause.kind === 'operator' ? 'warn' : 'bad'} title={pauseTitle(one, readAt)}>
           {#if one.pause.agent}<a href={agentHref(one.pause.agent)}><bdi>{pausedAt(one.pause)}</bdi></a>:{/if}
@@ -93,14 +96,14 @@
       {/if}
       {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}
       <StageStatus assignment={one} />
-      {#if left.length > 0}<p class="muted small">{count(one.progress.matched, 'agent')} match; of those {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}
-      <RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {roll} ondone={() => watched.soon()} />
+      {#if left.length > 0}<p class="muted small">Of {matching(one.progress.matched)}, {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}
+      <RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {former} {roll} ondone={() => watched.soon()} />
       {#if seen.failed.items.length > 0}
         <Section title="Failures" aside={count(seen.failed.total, 'agent')}><FailureGroups agents={seen.failed.items} /></Section>
       {/if}
       <RolloutChart {id} moving={one.state === 'rolling' || one.state === 'rolling back'} />
       <div class="two">
-        <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} {state} onstate={show} /></Section></div>
+        <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} moving={one.state === 'rolling' || one.state === 'paused'} {state} onstate={show} /></Section></div>
         <div>
           <Section title="Details"><KeyValues {facts} /></Section>
           {#if seen.trail}<Section title="History">{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">No activity yet</p>{/if}</Section>{/if}
@@ -113,7 +116,7 @@
           ...(one.state === 'rolling' ? [{ name: 'pause', text: `muster assignments pause ${shellQuote(id)}` }] : []),
           ...(one.state === 'paused' ? [{ name: 'resume', text: `muster assignments resume ${shellQuote(id)}` }] : []),
           ...(one.state === 'rolling' || one.state === 'paused' ? [{ name: 'abort', text: `muster assignments abort ${shellQuote(id)}` }] : []),
-          ...(former !== null && one.state !== 'clearing' ? [{ name: 'roll back', text: rollCommand('rollback', id, former.revision, 100) }] : []),
+          ...(former !== null && one.state !== 'clearing' ? [{ name: 'roll back', text: rollCommand('rollback', id, former, 100) }] : []),
         ]} />
     {:else if !watched.error}<p class="muted" role="status">Loading assignment</p>{/if}
   {/if}

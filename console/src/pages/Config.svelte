@@ -19,6 +19,7 @@
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { can } from '../lib/states';
   import { count, number, oneLine, visible } from '../lib/text';
   import { ago } from '../lib/time';
   import { Watched } from '../lib/watched.svelte';
@@ -29,7 +30,10 @@
   async function read() {
     const [detail, history, uses] = await Promise.all([configs.get(name), configs.history(name), assignments.list({ config: name })]);
     const counts = await Promise.all(STATES.map(async (state) => (await api.agents(String(new URLSearchParams({ config: name, config_state: state, limit: '1' })))).total));
-    return { ...detail, history: history.items, uses: uses.items, counts: STATES.map((state, at) => ({ state, amount: counts[at] ?? 0 })) };
+    const synced = await api.agents(String(new URLSearchParams({ config: name, config_state: 'in sync', state: 'connected', limit: '10' })));
+    // One agent that runs the latest revision lends the graph its health and rates.
+    const example = synced.items.find((agent) => agent.config.revision === detail.value.revision && can(agent, 'ReportsEffectiveConfig'));
+    return { ...detail, example, history: history.items, uses: uses.items, counts: STATES.map((state, at) => ({ state, amount: counts[at] ?? 0 })) };
   }
   const watched = new Watched(read, { gapMs: 1500 });
   $effect(() => watched.follow(['configs', name], 'assignments', 'agents'));
@@ -47,6 +51,7 @@
     if (!config) return '';
     const saved = `Revision ${config.revision} is the latest, saved by ${oneLine(config.author)} ${ago(config.updated_at, clock.now) ?? ''}.`;
     if (config.assignments === 0 && config.agents === 0) return `${saved} Not assigned to any agents.`;
+    if (config.assignments === 0) return `${saved} Pinned on ${count(config.agents, 'agent')}.`;
     return `${saved} Assigned to ${count(config.agents, 'agent')} by ${count(config.assignments, 'assignment')}.`;
   });
 
@@ -86,9 +91,11 @@
         <ActButton look="plain" why={used} onclick={() => (deleting = true)}>Delete</ActButton>
       {/if}
     </div>
+    {#if seen.example}
+      {#key seen.example.instance_uid}<Pipelines path="/agents/{seen.example.instance_uid}/pipelines" uid={seen.example.instance_uid} aside="as run by {oneLine(seen.example.host ?? seen.example.name ?? 'one agent', 80)}" />{/key}
+    {:else}<Pipelines path="{configs.path(name)}/pipelines?revision={config.revision}&from=0" />{/if}
     <div class="two">
       <div>
-        <Pipelines path="{configs.path(name)}/pipelines?revision={config.revision}&from=0" />
         <Section title="Revision {config.revision}" aside={count(config.files.length, 'file')}><FilesView files={config.files} /></Section>
       </div>
       <div>
@@ -103,7 +110,7 @@
           {#each seen.uses as assignment (assignment.id)}
             <RolloutLine {assignment} />
             {#if behind.includes(assignment)}<p class="small behind"><a href="{assignmentHref(assignment.id)}?roll={config.revision}">Roll out revision {config.revision}</a></p>{/if}
-          {:else}<p class="muted small">Not assigned.</p>{/each}
+          {:else}<p class="muted small">No assignments.</p>{/each}
         </Section>
         <Section title="History" aside={count(seen.history.length, 'revision')}><RevisionList {name} revisions={seen.history} /></Section>
       </div>
@@ -125,7 +132,7 @@
 
 <style>
   .counts { display: flex; flex-wrap: wrap; gap: 0 var(--u4); font-size: var(--size); }
-  .counts a { text-decoration: none; display: inline-flex; gap: 6px; min-height: 28px; align-items: center; color: var(--text); }
+  .counts a { text-decoration: none; display: inline-flex; gap: 6px; line-height: 28px; align-items: baseline; color: var(--text); }
   @media (max-width: 900px) {
     /* Who has it matters more on a small screen than what is in it. */
     .two > :last-child { order: -1; }

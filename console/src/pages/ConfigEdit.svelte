@@ -21,6 +21,7 @@
   import { curl } from '../lib/shell';
   import { oneLine } from '../lib/text';
   import { ago } from '../lib/time';
+  import { readVocabulary, type Vocabulary } from '../lib/vocabulary';
 
   const { name }: { name: string } = $props();
   let files = $state.raw<DraftFile[]>([]);
@@ -37,6 +38,8 @@
   let diff = $state.raw<Diff | null>(null);
   let saved = false;
   const check = new DraftCheck();
+  let vocabulary = $state.raw<Vocabulary | null>(null);
+  void readVocabulary().then((read) => (vocabulary = read));
   const lost = $derived(latest !== null && latest.number > basedOn);
   const changed = $derived(latest !== null && (message !== '' || !sameFiles(files, latest.files)));
 
@@ -161,7 +164,7 @@
   <Fault what={latest ? 'Could not save' : 'Could not load the configuration'} {error}>{latest ? 'Your draft is kept in this browser.' : ''}</Fault>
   {#if unchanged}<Notice tone="info" title="Nothing to save: the files match revision {latest?.number}." />{/if}
   {#if latest}
-    <DraftEditor {files} {check} onchange={write} />
+    <DraftEditor {files} {check} {vocabulary} onchange={write} />
     <form onsubmit={(event) => (event.preventDefault(), void save())}>
       <label for="message">Revision message</label>
       <input class="field" id="message" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" placeholder="Shown in the history" />

@@ -1,10 +1,11 @@
-<!-- A new configuration: its name, what it is for, and its first files. The draft is kept in this browser. -->
+<!-- A new configuration: its name, what it is for, and its first files, from a starter or from scratch. The draft is kept in this browser. -->
 <script lang="ts">
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import DraftEditor from '../components/DraftEditor.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import StarterPicker from '../components/StarterPicker.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
   import { applyCommand, configs, type DraftFile } from '../lib/configs';
@@ -14,8 +15,11 @@
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { ago } from '../lib/time';
+  import { readVocabulary, type Vocabulary } from '../lib/vocabulary';
 
   const draft = readDraft(NEW);
+  /** Set by the checklist: the agents to assign it to after saving. */
+  const selector = new URLSearchParams(router.search).get('selector');
   const EMPTY: DraftFile[] = [{ name: 'collector.yaml', body: '' }];
   let files = $state.raw<DraftFile[]>(draft?.files ?? EMPTY);
   let name = $state(draft?.name ?? '');
@@ -27,6 +31,8 @@
   let busy = $state(false);
   let saved = false;
   const check = new DraftCheck();
+  let vocabulary = $state.raw<Vocabulary | null>(null);
+  void readVocabulary().then((read) => (vocabulary = read));
   const NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
   $effect(() => {
@@ -46,6 +52,11 @@
     keep();
   }
 
+  function start(id: string, about: string, body: string): void {
+    [name, description] = [name || id, description || about];
+    write([{ name: 'collector.yaml', body }]);
+  }
+
   function drop(): void {
     [files, name, description, found, kept] = [EMPTY, '', '', null, null];
     dropDraft(NEW);
@@ -59,7 +70,7 @@
       await configs.create(name.trim(), description.trim(), 'First version', files);
       saved = true;
       dropDraft(NEW);
-      router.go(configHref(name.trim()));
+      router.go(selector === null ? configHref(name.trim()) : `/new-assignment?${new URLSearchParams({ config: name.trim(), selector })}`);
     } catch (cause) {
       error = asApiError(cause);
     }
@@ -87,12 +98,13 @@
     <p class="muted">Agents are not affected until you assign it. To start from a running agent, use Import effective config on its page.</p>
   </header>
   {#if found}<Notice tone="info" title="Restored your draft from {ago(found, clock.now)}."><button type="button" class="button" onclick={drop}>Discard and start over</button></Notice>{/if}
+  {#if files.length === 1 && files[0]?.body.trim() === ''}<StarterPicker {vocabulary} onuse={start} />{/if}
   <form onsubmit={save}>
     <div class="fields">
       <label>Name <input class="field" bind:value={name} oninput={keep} autocomplete="off" spellcheck="false" autocapitalize="none" maxlength="63" /></label>
       <label class="long">Description <input class="field" bind:value={description} oninput={keep} autocomplete="off" maxlength="500" /></label>
     </div>
-    <DraftEditor {files} {check} onchange={write} />
+    <DraftEditor {files} {check} {vocabulary} onchange={write} />
     <Fault what="Could not save" {error}>Your draft is kept in this browser.</Fault>
     <div class="actions">
       <ActButton look="primary" submit {busy} {why}>Save as revision 1</ActButton>

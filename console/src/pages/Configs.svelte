@@ -64,7 +64,6 @@
   <div class="actions">
     <label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search by name  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>
     <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/new-config')}>New configuration</ActButton>
-    <a class="button" href="/assignments">Assignments</a>
   </div>
   {#if list.value && list.value.items.length > 0}
     <Table caption="Configurations" columns={COLUMNS} rows={list.value.items} key={(one) => one.name} {cell} has={(id, one) => id !== 'description' || one.description !== ''} />

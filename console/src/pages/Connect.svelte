@@ -1,7 +1,7 @@
-<!-- How to connect an agent, as a page of its own, with those that connect meanwhile. -->
+<!-- How to connect an agent, with the checklist that follows the next Collector to arrive. -->
 <script lang="ts">
-  import Arrivals from '../components/Arrivals.svelte';
-  import ConnectGuide from '../components/ConnectGuide.svelte';
+  import Checklist from '../components/Checklist.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import { fleet } from '../lib/fleet.svelte';
   import { fleetSentence } from '../lib/sentence';
 </script>
@@ -9,12 +9,6 @@
 <svelte:head><title>Connect an agent · Muster</title></svelte:head>
 
 <div class="page">
-  <h1>Connect an agent</h1>
-  {#if fleet.overview}<p>{fleetSentence(fleet.overview.agents)}</p>{/if}
-  <Arrivals />
-  <ConnectGuide />
+  <PageTitle title="Connect an agent" summary={fleet.overview && fleetSentence(fleet.overview.agents)} />
+  <Checklist />
 </div>
-
-<style>
-  .page { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 860px); }
-</style>

@@ -118,13 +118,14 @@
     <PageTitle title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null} />
     <p class="muted">The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.</p>
   </header>
+  {#if asked && text === ''}<Notice title="Paste the project's whole Compose file.">The console cannot load the file that was last deployed.</Notice>{/if}
   <div class="two">
     <div>
       <Section title={COMPOSE_FILE}>
         <div class="file">
           <div class="actions">
             <label>Project <input class="field" bind:value={typed} oninput={keep} placeholder={nameIn(text) ?? 'defaults to name:'} autocomplete="off" autocapitalize="none" spellcheck="false" aria-invalid={project !== '' && !isName(project)} /></label>
-            {#if text === ''}<button type="button" class="button" onclick={() => write(FIRST_COMPOSE)}>Start from an example</button>{/if}
+            {#if text === '' && !asked}<button type="button" class="button" onclick={() => write(FIRST_COMPOSE)}>Start from an example</button>{/if}
           </div>
           <CodeEditor bind:this={editor} name={COMPOSE_FILE} {text} problems={outlook.problems.filter((one) => one.file === '' || one.file === COMPOSE_FILE)} onchange={write} />
           {#if check.state !== 'empty' && !outlook.error && (plan || outlook.problems.length > 0)}

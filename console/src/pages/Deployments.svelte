@@ -6,7 +6,7 @@
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
-  import { projectHref, router } from '../lib/router.svelte';
+  import { router } from '../lib/router.svelte';
   import { isOver } from '../lib/service-words';
   import { services } from '../lib/services';
   import { curl, shellQuote } from '../lib/shell';
@@ -39,7 +39,6 @@
 
 <div class="page">
   <header>
-    <p class="small"><a href="/services">Services</a>{#if project}{' / '}<a href={projectHref(project)}>{project}</a>{/if}</p>
     <PageTitle title="Deployments" summary={sentence} />
   </header>
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>

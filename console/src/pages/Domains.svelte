@@ -6,6 +6,7 @@
   import DomainCertificates from '../components/DomainCertificates.svelte';
   import DomainTable from '../components/DomainTable.svelte';
   import Fault from '../components/Fault.svelte';
+  import IngressDialog from '../components/IngressDialog.svelte';
   import KeyValues from '../components/KeyValues.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
@@ -13,7 +14,7 @@
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
   import { ingress, type Domain, type Ingress } from '../lib/ingress';
-  import { hostHref } from '../lib/router.svelte';
+  import { hostHref, inScope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { count, number, visible } from '../lib/text';
@@ -24,6 +25,7 @@
   $effect(() => watched.follow('projects', 'hosts'));
   const ondone = (): void => watched.soon();
   let adding = $state(false);
+  let editing = $state.raw<Ingress['settings'] | null>(null);
 
   function summary(domains: Domain[]): string {
     if (domains.length === 0) return 'No domains yet';
@@ -41,12 +43,12 @@
 <svelte:head><title>Domains · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0])} />
+  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))} />
   <Fault what="Could not load domains" error={watched.error} />
   {#if watched.value}
     {@const [domains, certificates, { hosts, settings }] = watched.value}
     <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton></div>
-    <DomainTable {domains} {ondone} />
+    <DomainTable domains={domains.filter(inScope)} {ondone} />
     <div class="two">
       <div><Section title="TLS certificates"><DomainCertificates {certificates} {ondone} /></Section></div>
       <div>
@@ -56,8 +58,9 @@
             { name: 'Ports', value: `HTTP ${settings.http_port}, HTTPS ${settings.https_port}` },
             { name: 'ACME directory', value: settings.acme_directory, code: true },
             { name: 'ACME contact', value: settings.acme_email || 'none' },
+            { name: 'Trusted proxies', value: settings.trusted_proxies.join(', ') || 'none' },
           ]} />
-          <p class="detail">Change them with <code>muster ingress set</code>.</p>
+          <div class="fields"><ActButton why={session.whyNot('admin')} onclick={() => (editing = settings)}>Edit ingress settings</ActButton></div>
         </Section>
       </div>
     </div>
@@ -65,4 +68,5 @@
   <AsCommand command="muster domains list" call={curl(window.location.origin, `${api.base}/domains`)} more={[{ name: 'add', text: 'muster domains add shop.example.net shop/web' }]} />
 </div>
 
+{#if editing}<IngressDialog settings={editing} {ondone} onclose={() => (editing = null)} />{/if}
 {#if adding}<AddDomain {ondone} onclose={() => (adding = false)} />{/if}

@@ -23,7 +23,7 @@
   import { api } from '../lib/api';
   import { audit } from '../lib/audit';
   import { clock } from '../lib/clock.svelte';
-  import { agentsSelector, cpuUse, diskUse, hostSentence, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
+  import { agentsSelector, cpuUse, diskUse, hostMark, hostSentence, isCritical, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
   import { hostPath, hosts, isDraining } from '../lib/hosts';
   import { curl, shellQuote } from '../lib/shell';
   import { bytes, count, number, oneLine, visible } from '../lib/text';
@@ -84,12 +84,12 @@
       <h1><bdi>{name}</bdi></h1>
       {#if host}
         <p>{hostSentence(host, clock.now, illAgents)}</p>
-        <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} />{/each}</p>
+        <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} as={hostMark(host, word)} />{/each}</p>
       {:else if !watched.error}<p class="muted" role="status">Loading host</p>{/if}
     </header>
     {#if host && watched.value}
       {#if host.problems.length > 0}
-        <Notice tone={online ? 'warn' : 'bad'} title="Problems">
+        <Notice tone={isCritical(host) ? 'bad' : 'warn'} title="Problems">
           <ul>{#each problemsOf(host) as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul>
         </Notice>
       {/if}

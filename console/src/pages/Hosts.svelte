@@ -51,7 +51,6 @@
       </label>
       <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
       {#if session.whyNot('operator')}<a href="/hosts/add">Join tokens</a>{/if}
-      <a class="button" href="/upgrades">Upgrades</a>
     </div>
     {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No matching hosts <a href="/hosts">Show all hosts</a></p>{/if}
     {#if found.length < all.length && found.length > 0}<p class="muted small">{number(found.length)} of {count(all.length, 'host')}. <a href="/hosts">Show all</a></p>{/if}

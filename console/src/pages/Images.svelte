@@ -5,13 +5,14 @@
   import AsCommand from '../components/AsCommand.svelte';
   import CodeView from '../components/CodeView.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
-  import CopyButton from '../components/CopyButton.svelte';
   import Fault from '../components/Fault.svelte';
+  import Fingerprint from '../components/Fingerprint.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
   import type { Schema } from '../lib/openapi';
+  import { inScope, scope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { bytes, count, oneLine } from '../lib/text';
@@ -19,12 +20,13 @@
 
   type Image = Schema['Image'];
   const COLUMNS = [
-    { id: 'image', head: 'Image', least: 170 }, { id: 'digest', head: 'Digest', least: 170, fold: 4 }, { id: 'size', head: 'Size', least: 80, fold: 2, number: true },
+    { id: 'image', head: 'Image', least: 170 }, { id: 'digest', head: 'Digest', least: 170, fold: 4, label: '' }, { id: 'size', head: 'Size', least: 80, fold: 2, number: true },
     { id: 'releases', head: 'Used by', least: 130, fold: 1 }, { id: 'pushed', head: 'Pushed', least: 150, fold: 3 }, { id: 'controls', head: 'Actions', least: 70 },
   ];
   const watched = new Watched(() => api.get<Schema['ImageList']>('/images'), { repeatMs: 10_000 });
   $effect(() => watched.follow('projects'));
   const list = $derived(watched.value);
+  const images = $derived((list?.items ?? []).filter((image) => inScope({ project: image.repository.split('/')[0] ?? '' })));
   let deleting = $state.raw<Image | null>(null);
   let pruning = $state(false);
   const reference = (image: Image): string => `${image.repository}@${image.digest}`;
@@ -34,7 +36,7 @@
 
 {#snippet cell(id: string, image: Image)}
   {#if id === 'image'}{image.repository}<span class="detail mono">{oneLine(image.tags.join(', ')) || 'untagged'}</span>
-  {:else if id === 'digest'}<code>{image.digest.slice(7, 19)}</code> <CopyButton text="{list?.address}/{reference(image)}" what="image reference" />
+  {:else if id === 'digest'}<Fingerprint name="Image reference" text="{list?.address}/{reference(image)}" />
   {:else if id === 'size'}{bytes(image.size_bytes)}
   {:else if id === 'releases'}{oneLine(image.releases.join(', ')) || '–'}
   {:else if id === 'pushed'}<Age time={image.pushed_at} /> <span class="muted">by {oneLine(image.pushed_by, 60)}</span>
@@ -45,11 +47,11 @@
 <svelte:head><title>Images · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Images" summary={list && `${count(list.items.length, 'image')} in the built-in registry, ${bytes(list.size_bytes)} on disk.`} />
+  <PageTitle title="Images" summary={list && `${count(images.length, 'image')} in the built-in registry${scope() ? '' : `, ${bytes(list.size_bytes)} on disk`}.`} />
   <Fault what="Could not load images" error={watched.error} />
   {#if list}
-    <div class="actions"><ActButton why={session.whyNot('admin')} onclick={() => (pruning = true)}>Prune unused images</ActButton></div>
-    <Table caption="Images" columns={COLUMNS} rows={list.items} key={reference} {cell} has={(id, image) => id !== 'releases' || image.releases.length > 0} none="No images yet" />
+    <div class="actions"><ActButton why={session.whyNot('admin')} onclick={() => (pruning = true)}>Prune unused images{scope() ? ' of all projects' : ''}</ActButton></div>
+    <Table caption="Images" columns={COLUMNS} rows={images} key={reference} {cell} has={(id, image) => id !== 'releases' || image.releases.length > 0} none="No images yet" />
     <Section title="Push an image" aside="log in with an operator's API token">
       <CodeView name="push commands" numbers={false} text={`echo "$MUSTER_TOKEN" | docker login ${shellQuote(list.address)} --username token --password-stdin\ndocker push ${shellQuote(`${list.address}/PROJECT/NAME:TAG`)}`} />
     </Section>

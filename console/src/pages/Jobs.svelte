@@ -12,7 +12,7 @@
   import Table from '../components/Table.svelte';
   import TaskTable from '../components/TaskTable.svelte';
   import { api } from '../lib/api';
-  import { router } from '../lib/router.svelte';
+  import { inScope, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { JOB_KINDS, taskName, taskPath, tasks, type Job } from '../lib/tasks';
@@ -52,11 +52,11 @@
 <svelte:head><title>Jobs · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Jobs" summary={watched.value && summary(watched.value)} />
+  <PageTitle title="Jobs" summary={watched.value && summary(watched.value.filter(inScope))} />
   <Fault what="Could not load jobs" error={watched.error} />
   <div class="actions"><ActButton why={role} onclick={() => (oneOff = true)}>Run a command</ActButton></div>
   {#if watched.value}
-    <Table caption="Jobs" columns={COLUMNS} rows={watched.value} key={taskName} {cell} has={(id, job) => id !== 'next' || job.next_run_at !== null} none="Define pre-deploy and cron jobs under a service's x-muster.jobs in the Compose file." />
+    <Table caption="Jobs" columns={COLUMNS} rows={watched.value.filter(inScope)} key={taskName} {cell} has={(id, job) => id !== 'next' || job.next_run_at !== null} none="Define pre-deploy and cron jobs under a service's x-muster.jobs in the Compose file." />
   {/if}
   <Section title="Runs"><TaskTable kind={JOB_KINDS} caption="Job runs" none="No runs yet" /></Section>
   <AsCommand command="muster jobs list" call={curl(window.location.origin, `${api.base}/jobs`)} more={[{ name: 'runs', text: 'muster jobs history' }]} />

@@ -89,7 +89,7 @@
 
 <div class="page">
   <header>
-    <p class="small"><a href="/services">Services</a>{#if project}{' / '}<a href={projectHref(project)}>{project}</a>{/if}</p>
+    {#if service}<p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>{/if}
     <PageTitle title="Logs" summary={sentence} />
   </header>
   {#if project === ''}
@@ -97,8 +97,6 @@
   {:else}
     {#if service}
       <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs', here: true }, { href: `${serviceHref(project, service)}/terminal`, name: 'Terminal' }, { href: logsHref(project), name: 'Project logs' }]} />
-    {:else}
-      <PartsNav label="Project pages" parts={[{ href: projectHref(project), name: 'Project' }, { href: logsHref(project), name: 'Logs', here: true }, { href: `/deployments?project=${encodeURIComponent(project)}`, name: 'Deployments' }]} />
     {/if}
     <Fault what={list.error?.status === 404 ? 'Could not load logs' : 'Could not load data'} error={list.error} />
     {#if left.length > 0}<Notice tone="warn" title="Showing {count(most, 'service')} of {number(all.length)}: browsers limit concurrent streams over plain HTTP.">Not shown: {#each left as one, at (one.id)}{at > 0 ? ', ' : ''}<a href={logsHref(project, one.name)}>{one.name}</a>{/each}</Notice>{/if}

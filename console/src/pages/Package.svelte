@@ -4,6 +4,7 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import Fingerprint from '../components/Fingerprint.svelte';
   import Fault from '../components/Fault.svelte';
   import PackageUpload from '../components/PackageUpload.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -39,7 +40,8 @@
   {#if id === 'version'}{oneLine(version)}
   {:else if id === 'files'}
     {#each files as file (file.platform)}
-      <p>{file.platform} <span class="muted">{bytes(file.size)}, {file.signed ? 'signed' : 'unsigned'}, <code title="SHA-256 {file.sha256}">{file.sha256.slice(0, 12)}</code></span></p>
+      <p>{file.platform} <span class="muted">{bytes(file.size)}, {file.signed ? 'signed' : 'unsigned'}</span></p>
+      <Fingerprint name="SHA-256" text={file.sha256} />
     {/each}
   {:else if id === 'uploaded'}<Age time={created_at} /><span class="detail">by {oneLine(author)}</span>
   {:else if !why && item?.versions.length !== 1}

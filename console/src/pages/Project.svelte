@@ -6,13 +6,15 @@
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import PartsNav from '../components/PartsNav.svelte';
+  import ProjectMap from '../components/ProjectMap.svelte';
   import RemoveProject from '../components/RemoveProject.svelte';
   import SecretList from '../components/SecretList.svelte';
   import Section from '../components/Section.svelte';
   import ServiceTable from '../components/ServiceTable.svelte';
   import { api } from '../lib/api';
-  import { deploymentHref, hostHref, logsHref, projectHref, router } from '../lib/router.svelte';
+  import { hosts } from '../lib/hosts';
+  import { ingress } from '../lib/ingress';
+  import { deploymentHref, hostHref, router } from '../lib/router.svelte';
   import { deploymentSentence, servicesSentence } from '../lib/service-words';
   import { projectPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
@@ -22,8 +24,8 @@
 
   const { project: name }: { project: string } = $props();
   const watched = new Watched(async () => {
-    const [project, { items }] = await Promise.all([services.project(name), services.deployments({ project: name, limit: '50' })]);
-    return { project, deployments: items };
+    const [project, { items }, domains, machines] = await Promise.all([services.project(name), services.deployments({ project: name, limit: '50' }), ingress.domains(), hosts.list()]);
+    return { project, deployments: items, domains, hosts: machines.items };
   });
   $effect(() => watched.follow(['projects', name], 'hosts'));
   const project = $derived(watched.value?.project ?? null);
@@ -39,16 +41,15 @@
     <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
   {:else}
     <header>
-      <p class="small"><a href="/services">Services</a></p>
       <PageTitle title={name} summary={project && servicesSentence(project.services)} />
     </header>
-    <PartsNav label="Project pages" parts={[{ href: projectHref(name), name: 'Project', here: true }, { href: logsHref(name), name: 'Logs' }, { href: `/deployments?project=${encodeURIComponent(name)}`, name: 'Deployments' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if project}
       {#if project.deployment}
         <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
       <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton></div>
+      {#if project.services.length > 0}<Section title="Map"><ProjectMap {project} domains={watched.value?.domains ?? []} hosts={watched.value?.hosts ?? []} /></Section>{/if}
       <Section title="Services" aside={number(project.services.length)}>
         {#if project.services.length > 0}<ServiceTable services={project.services} {deployments} caption="Services of {name}" />{:else}<p class="muted small">None yet</p>{/if}
       </Section>

@@ -4,9 +4,9 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import ChangeList from '../components/ChangeList.svelte';
-  import CopyButton from '../components/CopyButton.svelte';
   import DiffView from '../components/DiffView.svelte';
   import Fault from '../components/Fault.svelte';
+  import Fingerprint from '../components/Fingerprint.svelte';
   import FilesView from '../components/FilesView.svelte';
   import Pipelines from '../components/Pipelines.svelte';
   import Section from '../components/Section.svelte';
@@ -19,19 +19,24 @@
   import { Watched } from '../lib/watched.svelte';
 
   const { name, number }: { name: string; number: number } = $props();
-  const against = $derived(Number(new URLSearchParams(router.search).get('against')) || number - 1);
+  const asked = $derived(Number(new URLSearchParams(router.search).get('against')));
 
   async function read() {
     const [revision, history] = await Promise.all([configs.revision(name, number), configs.history(name)]);
-    return { revision, history: history.items, diff: against > 0 && against !== number ? await configs.diff(name, against, number) : null };
+    // Retention can delete the revision before this one.
+    const isListed = history.items.some((one) => one.number <= number);
+    const earlier = history.items.find((one) => one.number < number)?.number ?? (isListed ? 0 : number - 1);
+    const against = asked || earlier;
+    return { revision, against, history: history.items, diff: against > 0 && against !== number ? await configs.diff(name, against, number) : null };
   }
   const watched = new Watched(read);
   $effect(() => watched.follow(['configs', name]));
   $effect(() => {
-    void against;
+    void asked;
     void watched.now();
   });
   const seen = $derived(watched.value);
+  const against = $derived(seen?.against ?? 0);
   const latest = $derived(seen?.history[0]?.number ?? number);
 </script>
 
@@ -43,7 +48,7 @@
     <h1>{name} revision {number}{seen && latest === number ? ' (latest)' : ''}</h1>
     {#if seen}
       <p><bdi>{visible(seen.revision.message) || 'No message.'}</bdi></p>
-      <p class="muted small">Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />. Hash <code>{seen.revision.hash.slice(0, 16)}</code> <CopyButton text={seen.revision.hash} what="hash" /></p>
+      <p class="muted small">Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />.</p>
     {/if}
   </header>
   <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
@@ -70,6 +75,7 @@
     </Section>
     <Pipelines path="{configs.path(name)}/pipelines?revision={number}&from={against}" aside={against > 0 ? `changes since revision ${against} are marked` : null} />
     <Section title="Files" aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
+    <Fingerprint name="Revision hash" text={seen.revision.hash} />
     <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />
   {/if}
 </div>

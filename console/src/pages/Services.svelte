@@ -45,7 +45,6 @@
   <div class="actions">
     {#if all.length > 0}<label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>{/if}
     <ActButton look="primary" onclick={() => router.go('/deploy')} why={session.whyNot('operator')}>Deploy</ActButton>
-    <a class="button" href="/deployments">Deployments</a>
   </div>
   {#if awayWords(all)}<Notice tone="warn" title={awayWords(all)} />{/if}
   {#each shown as project (project.name)}

@@ -1,4 +1,4 @@
-<!-- People, agents and programs: users, enrolment tokens, API tokens, registries, the own password. What a role may not do says which role may. -->
+<!-- People, agents and programs: users, enrolment tokens, API tokens, registries, the cluster, the own password. What a role may not do says which role may. -->
 <script lang="ts">
   import ApiTokens from '../components/ApiTokens.svelte';
   import AsCommand from '../components/AsCommand.svelte';
@@ -7,6 +7,7 @@
   import PasswordForm from '../components/PasswordForm.svelte';
   import RegistryList from '../components/RegistryList.svelte';
   import Section from '../components/Section.svelte';
+  import ServerStatus from '../components/ServerStatus.svelte';
   import UserList from '../components/UserList.svelte';
   import Webhooks from '../components/Webhooks.svelte';
   import { ROLE_WORDS, ROLES } from '../lib/access';
@@ -14,6 +15,8 @@
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { oneLine } from '../lib/text';
+
+  const { tab }: { tab?: string } = $props();
 </script>
 
 <svelte:head><title>Settings · Muster</title></svelte:head>
@@ -21,17 +24,21 @@
 <div class="page">
   <header>
     <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role})" />
-    <dl class="muted small">{#each ROLES as role (role)}<dt>{role}</dt><dd>{ROLE_WORDS[role]}</dd>{/each}</dl>
   </header>
   <div class="parts">
-    <Section title="Users">
-      {#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')} Ask an admin to add or change users.</p>{:else}<UserList />{/if}
-    </Section>
-    <Section title="Enrolment tokens"><EnrolTokens /></Section>
-    <Section title="API tokens"><ApiTokens /></Section>
-    <Section title="Registry credentials"><RegistryList /></Section>
-    <Section title="Webhooks">{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<Webhooks />{/if}</Section>
-    <Section title="Change password"><PasswordForm /></Section>
+    {#if tab === 'tokens'}
+      <Section title="Enrolment tokens"><EnrolTokens /></Section>
+      <Section title="API tokens"><ApiTokens /></Section>
+    {:else if tab === 'registries'}<Section title="Registry credentials"><RegistryList /></Section>
+    {:else if tab === 'webhooks'}<Section title="Webhooks">{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<Webhooks />{/if}</Section>
+    {:else if tab === 'server'}<ServerStatus />
+    {:else if tab === 'account'}<Section title="Change password"><PasswordForm /></Section>
+    {:else}
+      <Section title="Users">
+        {#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')} Ask an admin to add or change users.</p>{:else}<UserList />{/if}
+      </Section>
+      <Section title="Roles"><dl class="small">{#each ROLES as role (role)}<dt>{role}</dt><dd class="muted">{ROLE_WORDS[role]}</dd>{/each}</dl></Section>
+    {/if}
   </div>
   <AsCommand
     command="muster users create NAME --role operator" call={curl(window.location.origin, `${api.base}/users`)}
@@ -40,5 +47,5 @@
 
 <style>
   dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: 0 var(--u3); }
-  .parts { display: grid; gap: var(--u8); grid-template-columns: minmax(0, 900px); }
+  .parts { display: grid; gap: var(--u4); grid-template-columns: minmax(0, 900px); }
 </style>

@@ -12,7 +12,7 @@
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
-  import { hostHref } from '../lib/router.svelte';
+  import { hostHref, inScope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { count, number, oneLine } from '../lib/text';
@@ -66,10 +66,13 @@
 <svelte:head><title>Volumes · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Volumes" summary={watched.value && summary(watched.value[0])} />
+  <PageTitle title="Volumes" summary={watched.value && summary(watched.value[0].filter(inScope))} />
   <Fault what="Could not load volumes" error={watched.error} />
   {#if watched.value}
-    {@const [all, backups, restores, targets] = watched.value}
+    {@const all = watched.value[0].filter(inScope)}
+    {@const backups = watched.value[1].filter(inScope)}
+    {@const restores = watched.value[2].filter(inScope)}
+    {@const targets = watched.value[3]}
     <Table caption="Volumes" columns={COLUMNS} rows={all} key={(volume) => volume.id} mark={nameOf} {cell} none="Named volumes of deployed Compose files appear here." />
     {#if restores.length > 0}<Section title="Recent restores"><Table caption="Restores" columns={RESTORES} rows={restores.slice(0, 5)} key={(restore) => restore.id} cell={restoreCell} /></Section>{/if}
     <Section title="Backups" aside="encrypted, and verified at the target"><BackupTable {backups} {ondone} /></Section>

@@ -1,17 +1,12 @@
-<!-- For the overview: the combined usage of online hosts, and the state of services. -->
+<!-- For the overview: the combined usage of online hosts. -->
 <script lang="ts">
   import { cpuUse, diskUse, memoryUse } from '../lib/host-words';
   import type { Host } from '../lib/hosts';
-  import { servicesSentence } from '../lib/service-words';
-  import { services } from '../lib/services';
-  import { Watched } from '../lib/watched.svelte';
   import KeyValues from './KeyValues.svelte';
   import Section from './Section.svelte';
   import UseBar from './UseBar.svelte';
 
   const { hosts }: { hosts: Host[] } = $props();
-  const list = new Watched(services.list, { gapMs: 2000 });
-  $effect(() => list.follow('projects', 'hosts'));
   const reporting = $derived(hosts.filter((host) => host.state === 'online' && host.cpu_used !== null));
   const sum = (value: (host: Host) => number | null): number => reporting.reduce((total, host) => total + (value(host) ?? 0), 0);
   const cpus = $derived(sum((host) => host.cpus));
@@ -21,11 +16,6 @@
 {#snippet memory()}<UseBar of="Memory" use={memoryUse({ memory_bytes: sum((host) => host.memory_bytes), memory_available_bytes: sum((host) => host.memory_available_bytes) })} />{/snippet}
 {#snippet disk()}<UseBar of="Disk" use={diskUse({ disk_total_bytes: sum((host) => host.disk_total_bytes), disk_free_bytes: sum((host) => host.disk_free_bytes) })} />{/snippet}
 
-{#if list.value}<Section title="Services"><a href="/services">{servicesSentence(list.value.items)}</a></Section>{/if}
 {#if cpus > 0}
   <Section title="Cluster capacity"><KeyValues facts={[{ name: 'CPU', value: cpu }, { name: 'Memory', value: memory }, { name: 'Disk', value: disk }]} /></Section>
 {/if}
-
-<style>
-  a { font-size: var(--size); }
-</style>

@@ -1,0 +1,224 @@
+// Everyday tasks, done as a newcomer would: from the overview, by visible labels only.
+import assert from 'node:assert/strict';
+import { text } from 'node:stream/consumers';
+import { ALL_CAPABILITIES } from '../sandbox/agent.mjs';
+import { onNthOffer } from '../sandbox/sample-fleet.mjs';
+import { signInTo } from './chromium.mjs';
+import { startBackend, startCollector, validate } from './collector.mjs';
+import { fillRates } from './screens.mjs';
+import { confirm, FULL, look, press, rejected, write } from './steps.mjs';
+
+const follow = (within, name) => within.getByRole('link', { name, exact: true }).click();
+const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
+const panel = (page, name) => page.getByRole('region', { name, exact: true });
+const editorText = (page) => page.getByRole('textbox', { name: 'File contents' }).innerText();
+
+/** `connect` starts a Collector with the token and returns what makes it report throughput. */
+async function firstCollector(page, server, endpoint, connect) {
+  await signInTo(page, server, '/');
+  await press(page, 'Create token');
+  const command = await panel(page, 'install command').getByText('OPAMP_TOKEN=').innerText();
+  assert.match(command, /--server 'ws:/);
+  const token = /OPAMP_TOKEN=(\S+)/.exec(command)[1];
+  await page.getByRole('tab', { name: 'Docker' }).click();
+  const report = await connect(await panel(page, 'supervisor.yaml').innerText(), token);
+  await page.getByRole('heading', { name: 'Connect (done)' }).waitFor();
+  await page.getByText(token).waitFor();
+
+  await follow(page, 'Choose a starter');
+  await page.getByRole('button', { name: /^Host metrics/ }).click();
+  await page.getByLabel('Endpoint').fill(endpoint);
+  await press(page, 'Add secret');
+  await page.getByLabel('Secret name').fill('BACKEND_KEY');
+  await page.getByLabel('Value').fill('opensesame');
+  await confirm(page, 'Save secret');
+  await look(page, 'a starter with its destination');
+  await press(page, 'Use this starter');
+  await page.getByText('No problems found.').waitFor();
+  await panel(page, 'Pipelines').getByText('memory_limiter').waitFor();
+  await press(page, 'Save as revision 1');
+  await press(page, 'Assign to 1 agent');
+  await follow(page, 'Continue the Collector setup');
+
+  await press(page, 'Show throughput');
+  await confirm(page, 'Assign and restart');
+  await report?.();
+  await page.getByText('Data is flowing.').waitFor();
+  await page.getByText(/[1-9][\d.K]* points\/s/).nth(1).waitFor();
+  await look(page, 'the finished checklist');
+  await press(page, 'Finish');
+  await page.getByText('Nothing needs attention.').waitFor();
+}
+
+async function withSimulatedCollector(page, server) {
+  await firstCollector(page, server, 'https://otlp.example.net', async (_, token) => {
+    await server.addAgent({ n: 1, name: 'otelcol-contrib', token, capabilities: ALL_CAPABILITIES });
+    return async () => {
+      await page.getByText("Waiting for the Collector's metrics.").waitFor();
+      await fillRates(page);
+    };
+  });
+  assert.match(server.agent(1).state.files['collector.yaml'], /Authorization: "Bearer opensesame"/);
+  await server.waitFor('/assignments', ({ items }) => items.some(({ kind, progress }) => kind === 'telemetry' && progress.applied === 1));
+}
+
+async function withRealCollector(page, server) {
+  const backend = await startBackend();
+  let stop;
+  try {
+    await firstCollector(page, server, backend.url, async (settings, token) => void (stop = await startCollector(settings, token)));
+    assert.deepEqual(backend.requests[0], { path: '/v1/metrics', authorization: 'Bearer opensesame' });
+  } finally {
+    await stop?.();
+    backend.close();
+  }
+}
+
+async function startersAreValid(page, server) {
+  await page.setViewportSize({ width: 1440, height: 2000 });
+  await signInTo(page, server, '/new-config');
+  const destinations = ['OTLP over HTTP', 'OTLP over gRPC', "The Collector's log, to try it out"];
+  // The test Collector is built without the Prometheus receiver.
+  for (const [at, name] of ['Host metrics', 'Log files', 'OTLP gateway', 'Trace sampling', 'Span metrics', 'Scrub attributes'].entries()) {
+    await page.getByRole('button', { name: new RegExp(`^${name}`) }).click();
+    await page.getByLabel('Destination').selectOption(destinations[at % 3]);
+    if (at % 3 < 2) await page.getByLabel('Endpoint').fill('https://localhost:4317');
+    await press(page, 'Use this starter');
+    await page.getByText('No problems found.').waitFor();
+    await validate(await editorText(page));
+    await page.getByRole('textbox', { name: 'File contents' }).press('ControlOrMeta+a');
+    await page.keyboard.press('Delete');
+  }
+}
+
+async function typos(page, server) {
+  await signInTo(page, server, '/configs');
+  await press(page, 'New configuration');
+  await write(page, 'receivers:\n  hostmetric:\nexporters:\n  otlphttp:\n    endpiont: x\nservice:\n  pipelines:\n    metrics: {receivers: [hostmetric], exporters: [otlphttp]}\nprocessors:\n  ');
+  const problems = page.getByRole('list', { name: 'Problems' });
+  await problems.getByText('no sampled Collector has the receiver "hostmetric"; did you mean "hostmetrics"?').waitFor();
+  await problems.getByText('"endpiont" may be a typo; did you mean "endpoint"?').waitFor();
+  await page.getByText('Not checked: settings and their values.').waitFor();
+  await page.keyboard.type('mem');
+  await page.getByRole('option', { name: 'memory_limiter' }).click();
+  assert.match(await editorText(page), /processors:\n {2}memory_limiter: /);
+}
+
+async function certificate(page, server) {
+  await signInTo(page, server, '/');
+  const [file] = await Promise.all([page.waitForEvent('download'), press(page, 'Download CA certificate')]);
+  assert.equal((await text(await file.createReadStream())).trim(), server.server.ca.toString().trim());
+  await page.getByLabel('Also install the Collector').check();
+  await panel(page, 'install command').getByText(/otelcol-contrib && .* --server 'wss:/).waitFor();
+  await press(page, 'Hide checklist');
+  await page.reload();
+  await page.getByRole('link', { name: 'Connect a Collector' }).waitFor();
+}
+
+async function allIsWell(page, server) {
+  await signInTo(page, server, '/');
+  const list = panel(page, 'Needs attention');
+  for (const name of ['Host eu-2 has 3 problems', 'Host edge-7 is offline', '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
+  await list.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
+  onNthOffer(server.workers, 1, { error: 'cannot bind' });
+  await server.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 50, strategy: { soak_seconds: 0, on_failure: 'rollback' } });
+  await follow(list, 'The rollout of node revision 2 was rolled back');
+  await page.getByRole('heading', { name: 'Rollout of node revision 2' }).waitFor();
+  await page.getByText("This was the assignment's first rollout.").waitFor();
+  await page.getByRole('link', { name: 'Fix the configuration' }).waitFor();
+  assert.equal(await page.getByRole('button', { name: /^Roll back/ }).count(), 0);
+  await sidebar(page, 'Overview');
+  await follow(list, '1 agent is unhealthy');
+  await panel(page, 'Health').getByText('export failed: 429').waitFor();
+}
+
+async function lastNight(page, server) {
+  await signInTo(page, server, '/');
+  await sidebar(page, 'Activity');
+  await page.getByLabel('Time').selectOption('Last 24 hours');
+  await page.getByLabel('Search').fill('shop');
+  await page.getByText('operator scaled service shop/web: “scale web to 3”.').waitFor();
+  await page.getByText('muster rolled back deployment 5 of shop: web: it is unhealthy').waitFor();
+  await page.getByLabel('Search').fill('');
+  await page.getByText('admin pinned agent edge-full on host-09.eu.example.net: node revision 1.').waitFor();
+  assert.doesNotMatch(await page.getByRole('main').innerText(), /\{"|[0-9a-f]{12}/);
+  await page.getByLabel('Search').fill('gateway memory');
+  await page.getByText('2 events that match.').waitFor();
+  await follow(page.getByRole('listitem').filter({ hasText: 'revision 2, “Give the gateway more memory”' }), 'View diff');
+  await page.getByText('limit_mib: 512 → 1024').waitFor();
+}
+
+async function palette(page, server) {
+  await signInTo(page, server, '/');
+  for (const [typed, heading] of [['eu-2', 'eu-2'], ['shop/w', 'shop/web'], ['billing', 'billing-java'], ['new conf', 'New configuration'], ['volumes', 'Volumes']]) {
+    await page.keyboard.press('Control+k');
+    await page.getByRole('combobox', { name: 'Name' }).fill(typed);
+    if (typed === 'eu-2') await page.getByRole('option', { name: /Host$/ }).waitFor().then(() => look(page, 'the palette'));
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { level: 1, name: heading }).waitFor();
+  }
+}
+
+async function project(page, server) {
+  await signInTo(page, server, '/services');
+  await follow(page, 'Project shop');
+  await panel(page, 'Map').getByRole('listitem').filter({ hasText: /degraded\s+web\s+2 of 3 ready/ }).waitFor();
+  await panel(page, 'Map').getByRole('link', { name: 'eu-2' }).waitFor();
+  await follow(page, 'Volumes');
+  await page.getByRole('cell', { name: /^shop\/data/ }).waitFor();
+  assert.equal(await page.getByText('meter/readings').count(), 0);
+}
+
+async function administration(page, server) {
+  await signInTo(page, server, '/configs');
+  await follow(page, 'Secrets');
+  await press(page, 'Add secret');
+  await page.getByLabel('Secret name').fill('not a name');
+  await page.getByLabel('Value').fill('first');
+  await rejected(page, 400, () => press(page, 'Save secret'));
+  await page.getByLabel('Secret name').fill('KEY');
+  await confirm(page, 'Save secret');
+  await server.api('POST', '/configs', { name: 'web', files: [{ name: 'a.yaml', body: 'key: ${secret:KEY}\n' }] });
+  await page.getByRole('cell', { name: 'web', exact: true }).waitFor();
+  await press(page, 'Replace KEY');
+  await page.getByText('All agents that run web receive the new value at once').waitFor();
+  await page.getByLabel('Value').fill('second');
+  await confirm(page, 'Replace value');
+  await page.getByText('version 2').waitFor();
+  await look(page, 'a secret');
+  await server.api('DELETE', '/configs/web');
+  await press(page, 'Remove KEY');
+  await page.getByLabel('Type KEY to confirm').fill('KEY');
+  await confirm(page, 'Remove secret');
+  await page.getByText('No secrets yet').waitFor();
+
+  await sidebar(page, 'Services');
+  await follow(page, 'Domains');
+  await press(page, 'Edit ingress settings');
+  await page.getByLabel('Trusted proxies').fill('192.0.2.0/24');
+  await page.getByLabel('HTTP port').fill('8080');
+  await look(page, 'the ingress settings');
+  await confirm(page, 'Save for all ingress hosts');
+  await panel(page, 'Ingress settings').getByText('HTTP 8080, HTTPS 443').waitFor();
+  await panel(page, 'Ingress settings').getByText('192.0.2.0/24').waitFor();
+
+  await sidebar(page, 'Settings');
+  await follow(page, 'Server');
+  await page.getByText('1 live server on SQLite').waitFor();
+  await page.getByRole('cell', { name: 'leader' }).waitFor();
+}
+
+export const taskCases = [
+  ...(FULL ? [
+    ['task: a real Collector is connected and configured, and its data flows', withRealCollector, { empty: true }],
+    ['task: a real Collector accepts the starters', startersAreValid, { empty: true }],
+  ] : []),
+  ['task: the checklist leads from a token to throughput without YAML', withSimulatedCollector, { empty: true }],
+  ['task: the CA certificate is downloaded, and the checklist stays hidden', certificate, { empty: true, tls: true }],
+  ['task: the editor completes components and points out typos', typos],
+  ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4 }],
+  ['task: the activity is searched, and leads to a diff', lastNight],
+  ['task: Ctrl-K finds a host, a service, an agent, an action and a page', palette],
+  ["task: a project has a map, and its tabs show only what is the project's", project],
+  ['task: secrets, ingress settings and the cluster are in the console', administration, { empty: true, refusals: [400] }],
+];

@@ -1,0 +1,30 @@
+<!-- A project as a graph: its domains, the services behind them, their volumes, and the hosts that they are on. -->
+<script lang="ts">
+  import { Box, Globe, HardDrive, Server } from 'lucide';
+  import type { Host } from '../lib/hosts';
+  import type { Domain } from '../lib/ingress';
+  import { mapOf, type Place } from '../lib/project-map';
+  import type { Project } from '../lib/services';
+  import { oneLine } from '../lib/text';
+  import FlowGraph from './FlowGraph.svelte';
+  import Icon from './Icon.svelte';
+  import StatusMark from './StatusMark.svelte';
+
+  const { project, domains, hosts }: { project: Project; domains: Domain[]; hosts: Host[] } = $props();
+  const ICONS = { domain: Globe, service: Box, volume: HardDrive, host: Server };
+</script>
+
+{#snippet node({ kind, name, href, state, detail }: Place)}
+  <p class="row muted"><Icon icon={ICONS[kind]} size={14} /> <span class="kind">{kind}</span> {#if state}<StatusMark {...state} />{/if}</p>
+  <a class="cut" {href} title={oneLine(name)}><bdi>{oneLine(name, 120)}</bdi></a>
+  {#if detail}<p class="cut muted">{detail}</p>{/if}
+{/snippet}
+
+<FlowGraph label="Map of {project.name}" {...mapOf(project, domains, hosts)} {node} />
+
+<style>
+  .row { display: flex; align-items: center; gap: 6px; }
+  .kind { flex: 1; }
+  .cut { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
+  a { color: var(--text); font-size: var(--size-body); line-height: 20px; font-weight: 600; }
+</style>

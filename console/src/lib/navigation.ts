@@ -1,0 +1,58 @@
+// The sidebar's sections and the tabs of each. The command palette lists the same pages.
+import { Boxes, FileCode, History, LayoutDashboard, Package, RadioTower, Rocket, Server, Settings, type IconNode } from 'lucide';
+import { projectHref, routeOf, type Route } from './router.svelte';
+
+export interface Tab {
+  href: string;
+  name: string;
+  here?: boolean;
+}
+
+export interface NavSection {
+  label: string;
+  icon: IconNode;
+  group: string;
+  /** Tab names by address. The sidebar opens the first. */
+  tabs: Record<string, string>;
+  /** Its pages that have no tab. */
+  details: Route['page'][];
+}
+
+const PROJECT_LISTS = { '/deployments': 'Deployments', '/domains': 'Domains', '/volumes': 'Volumes', '/jobs': 'Jobs', '/builds': 'Builds', '/images': 'Images' };
+
+export const SECTIONS: NavSection[] = [
+  { label: 'Overview', icon: LayoutDashboard, group: '', tabs: { '/': 'Overview' }, details: [] },
+  { label: 'Agents', icon: RadioTower, group: 'Fleet', tabs: { '/agents': 'All agents', '/connect': 'Connect', '/certificates': 'Certificates' }, details: ['agent'] },
+  {
+    label: 'Configurations', icon: FileCode, group: 'Fleet', tabs: { '/configs': 'All configurations', '/secrets': 'Secrets', '/connections': 'Connection settings' },
+    details: ['config', 'edit', 'revision', 'new-config', 'connection'],
+  },
+  { label: 'Assignments', icon: Rocket, group: 'Fleet', tabs: { '/assignments': 'Assignments' }, details: ['assignment', 'new-assignment'] },
+  { label: 'Packages', icon: Package, group: 'Fleet', tabs: { '/packages': 'Packages' }, details: ['package'] },
+  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...PROJECT_LISTS }, details: ['service', 'project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
+  { label: 'Hosts', icon: Server, group: 'Hosting', tabs: { '/hosts': 'All hosts', '/mesh': 'Mesh', '/upgrades': 'Upgrades' }, details: ['host', 'add-host'] },
+  { label: 'Activity', icon: History, group: 'Administration', tabs: { '/activity': 'Activity' }, details: [] },
+  {
+    label: 'Settings', icon: Settings, group: 'Administration', details: [],
+    tabs: { '/settings': 'Users', '/settings/tokens': 'Tokens', '/settings/registries': 'Registries', '/settings/webhooks': 'Webhooks', '/settings/server': 'Server', '/settings/account': 'Account' },
+  },
+];
+
+export function sectionOf(page: Route['page']): NavSection | undefined {
+  return SECTIONS.find(({ tabs, details }) => details.includes(page) || Object.keys(tabs).some((href) => routeOf(href).page === page));
+}
+
+/** The tabs above a page: those of its project if it is limited to one, else those of its section. */
+export function tabsOf(path: string, search: string): { label: string; parts: Tab[] } | null {
+  const route = routeOf(path);
+  const query = new URLSearchParams(search);
+  const scoped = path in PROJECT_LISTS || (route.page === 'logs' && !query.get('service'));
+  const project = route.page === 'project' ? route.project : scoped && query.get('project');
+  if (project) {
+    const lists = Object.entries({ '/logs': 'Logs', ...PROJECT_LISTS }).map(([href, name]) => ({ href: `${href}?${new URLSearchParams({ project })}`, name, here: href === path }));
+    return { label: 'Project pages', parts: [{ href: projectHref(project), name: `Project ${project}`, here: route.page === 'project' }, ...lists] };
+  }
+  const section = SECTIONS.find(({ tabs }) => path in tabs);
+  const parts = Object.entries(section?.tabs ?? {}).map(([href, name]) => ({ href, name, here: href === path }));
+  return parts.length > 1 ? { label: 'Section pages', parts } : null;
+}

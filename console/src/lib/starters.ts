@@ -1,0 +1,118 @@
+// Starter configurations for the Collector, completed with a destination.
+import { Document, isSeq, visit } from 'yaml';
+
+export interface Destination {
+  kind: 'debug' | 'otlphttp' | 'otlp';
+  endpoint: string;
+  header: string;
+  /** The name of the secret that holds the header's value; empty for no authentication. */
+  secret: string;
+}
+
+type Components = Record<string, object>;
+
+export interface Starter {
+  id: string;
+  title: string;
+  description: string;
+  /** The one value that it asks for. */
+  input?: { label: string; initial: string };
+  /** Each pipeline also gets memory_limiter first, and batch and the destination last. */
+  build: (input: string) => {
+    receivers: Components; processors?: Components; connectors?: Components;
+    pipelines: Record<string, { receivers: string[]; processors?: string[]; exporters?: string[] }>;
+  };
+}
+
+const LISTEN = { label: 'Listen address', initial: 'localhost' };
+const otlp = (address: string) => ({ otlp: { protocols: { grpc: { endpoint: `${address}:4317` }, http: { endpoint: `${address}:4318` } } } });
+const allSignals = (processors: string[] = []) => Object.fromEntries(['traces', 'metrics', 'logs'].map((signal) => [signal, { receivers: ['otlp'], processors }]));
+const listOf = (text: string): string[] => text.split(',').map((part) => part.trim()).filter(Boolean);
+
+export const STARTERS: Starter[] = [
+  {
+    id: 'host-metrics', title: 'Host metrics', description: 'CPU, memory, load, disk and network of the machine.',
+    build: () => ({
+      receivers: { hostmetrics: { collection_interval: '10s', scrapers: { cpu: {}, memory: {}, load: {}, disk: {}, network: {} } } },
+      pipelines: { metrics: { receivers: ['hostmetrics'] } },
+    }),
+  },
+  {
+    id: 'log-files', title: 'Log files', description: 'New lines of the files that match a pattern.', input: { label: 'Files', initial: '/var/log/*.log' },
+    build: (files) => ({ receivers: { filelog: { include: listOf(files), start_at: 'end', include_file_path: true } }, pipelines: { logs: { receivers: ['filelog'] } } }),
+  },
+  {
+    id: 'otlp-gateway', title: 'OTLP gateway', description: 'Traces, metrics and logs from your applications.', input: LISTEN,
+    build: (address) => ({ receivers: otlp(address), pipelines: allSignals() }),
+  },
+  {
+    id: 'prometheus', title: 'Prometheus scrape', description: 'Metrics from /metrics endpoints, every 30 seconds.', input: { label: 'Targets', initial: 'localhost:9100' },
+    build: (targets) => ({
+      receivers: { prometheus: { config: { scrape_configs: [{ job_name: 'targets', scrape_interval: '30s', static_configs: [{ targets: listOf(targets) }] }] } } },
+      pipelines: { metrics: { receivers: ['prometheus'] } },
+    }),
+  },
+  {
+    id: 'trace-sampling', title: 'Trace sampling', description: 'Keeps failed and slow traces, and 10% of the rest.', input: LISTEN,
+    build: (address) => ({
+      receivers: otlp(address),
+      processors: {
+        tail_sampling: {
+          decision_wait: '10s',
+          policies: [
+            { name: 'errors', type: 'status_code', status_code: { status_codes: ['ERROR'] } },
+            { name: 'slow', type: 'latency', latency: { threshold_ms: 1000 } },
+            { name: 'sample', type: 'probabilistic', probabilistic: { sampling_percentage: 10 } },
+          ],
+        },
+      },
+      pipelines: { traces: { receivers: ['otlp'], processors: ['tail_sampling'] } },
+    }),
+  },
+  {
+    id: 'span-metrics', title: 'Span metrics', description: 'Traces, with request rate, errors and duration derived from them.', input: LISTEN,
+    build: (address) => ({
+      receivers: otlp(address), connectors: { spanmetrics: {} },
+      pipelines: { traces: { receivers: ['otlp'], exporters: ['spanmetrics'] }, metrics: { receivers: ['spanmetrics'] } },
+    }),
+  },
+  {
+    id: 'scrub-attributes', title: 'Scrub attributes', description: 'A gateway that removes email addresses and credentials from attributes.', input: LISTEN,
+    build: (address) => ({
+      receivers: otlp(address),
+      processors: { attributes: { actions: ['user.email', 'http.request.header.authorization', 'http.request.header.cookie'].map((key) => ({ key, action: 'delete' })) } },
+      pipelines: allSignals(['attributes']),
+    }),
+  },
+];
+
+function exporterOf({ kind, endpoint, header, secret }: Destination): object {
+  if (kind === 'debug') return { verbosity: 'basic' };
+  const name = header.trim();
+  const value = `${name.toLowerCase() === 'authorization' ? 'Bearer ' : ''}\${secret:${secret}}`;
+  return { endpoint: endpoint.trim(), ...(secret && { headers: { [name]: value } }) };
+}
+
+/** The starter as YAML. `spell` gives a component's name as the fleet's Collectors have it. */
+export function starterText(starter: Starter, input: string, destination: Destination, spell: (kind: string, name: string) => string = (_, name) => name): string {
+  const { receivers, processors, connectors, pipelines } = starter.build(input.trim());
+  const named = (kind: string) => (name: string): string => spell(connectors && name in connectors ? 'connectors' : kind, name);
+  const section = (kind: string, components?: Components) => components && { [kind]: Object.fromEntries(Object.entries(components).map(([name, settings]) => [named(kind)(name), settings])) };
+  const document = new Document({
+    ...section('receivers', receivers),
+    ...section('processors', { memory_limiter: { check_interval: '1s', limit_percentage: 75, spike_limit_percentage: 15 }, ...processors, batch: {} }),
+    ...section('connectors', connectors),
+    ...section('exporters', { [destination.kind]: exporterOf(destination) }),
+    service: {
+      pipelines: Object.fromEntries(Object.entries(pipelines).map(([signal, pipeline]) => [signal, {
+        receivers: pipeline.receivers.map(named('receivers')),
+        processors: ['memory_limiter', ...(pipeline.processors ?? []), 'batch'].map(named('processors')),
+        exporters: [destination.kind, ...(pipeline.exporters ?? [])].map(named('exporters')),
+      }])),
+    },
+  }, { aliasDuplicateObjects: false });
+  visit(document, (_, node) => {
+    if (isSeq(node)) node.flow = node.items.every((item) => typeof item === 'object' && item !== null && 'value' in item);
+  });
+  return document.toString({ flowCollectionPadding: false, lineWidth: 0 });
+}
