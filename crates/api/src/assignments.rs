@@ -9,8 +9,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::states;
 
 pub use self::staged::{
-    RolloutPoint, RolloutStage, RolloutStrategy, RolloutTimeline, StagedAssignment, StagedPatch,
-    StagedPreview, StagedRevision,
+    GateCoverage, RolloutPoint, RolloutStage, RolloutStrategy, RolloutTimeline, StagedAssignment,
+    StagedPatch, StagedPreview, StagedRevision,
 };
 
 /// Query of `GET /assignments`.
@@ -126,6 +126,9 @@ pub struct AssignmentStatus {
     #[serde(default)]
     #[schema(required)]
     pub stage: RolloutStage,
+    /// What its gates have covered; absent if that was not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gates: Option<GateCoverage>,
 }
 
 impl std::ops::Deref for AssignmentStatus {

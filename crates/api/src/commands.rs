@@ -90,3 +90,30 @@ pub struct CustomMessageList {
     /// Oldest first.
     pub items: Vec<CustomMessage>,
 }
+
+/// Body of `POST /agents/validate-config`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ValidationRequest {
+    /// Selects the agents of which one validates; empty matches every agent.
+    pub selector: String,
+    /// The whole remote configuration.
+    pub files: Vec<crate::configs::NewFile>,
+}
+
+/// Response of `POST /agents/validate-config`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Validation {
+    /// The agent that validated.
+    pub instance_uid: String,
+    /// Its `host.name`.
+    #[schema(required)]
+    pub host: Option<String>,
+    /// Whether it accepts the configuration.
+    pub valid: bool,
+    /// Why it does not, with secrets masked.
+    #[schema(required)]
+    pub error: Option<String>,
+}

@@ -1,14 +1,17 @@
 //! Custom messages. The server relays them between agents and the API without interpreting them, and keeps the most
-//! recent ones in memory, in order.
+//! recent ones in memory, in order. Only the capabilities of our own supervisor end here.
 
 pub(crate) mod routes;
+mod validation;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 
 use api::commands::MAX_CUSTOM_DATA;
 use bytes::Bytes;
 use model::UnixMillis;
+use model::remote_config::{METRICS_CAPABILITY, VALIDATE_CAPABILITY};
 use opamp_proto::server::SendError;
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{Direction, StatusReport};
@@ -90,25 +93,31 @@ impl Log {
 
 /// The recent custom messages of all agents.
 #[derive(Debug, Default)]
-pub(crate) struct CustomMessages(Mutex<Log>);
+pub(crate) struct CustomMessages {
+    log: Mutex<Log>,
+    validations: Mutex<validation::Pending>,
+}
 
 impl CustomMessages {
     /// Keeps a message from an approved agent.
     pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
-        if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME {
-            lock(&self.0).push(agent.instance_uid(), Direction::FromAgent, message);
+        if message.capability == VALIDATE_CAPABILITY {
+            self.validated(agent, message.data);
+        } else if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME
+        {
+            lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);
         }
     }
 
     /// Queues a message under the log's lock, so that no reply is logged before it.
     fn send(&self, agent: &LiveAgent, message: wire::CustomMessage) -> Result<Logged, SendError> {
-        let mut log = lock(&self.0);
+        let mut log = lock(&self.log);
         agent.send_custom_message(&message)?;
         Ok(log.push(agent.instance_uid(), Direction::ToAgent, message))
     }
 
     fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<Logged> {
-        let log = lock(&self.0);
+        let log = lock(&self.log);
         log.by_agent.get(&uid).into_iter().flatten().filter(|one| one.sequence > sequence).cloned().collect()
     }
 }
@@ -118,6 +127,9 @@ pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
     if report.changed().contains(Part::CustomCapabilities)
         && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
     {
+        let has = |wanted| capabilities.iter().any(|name| name == wanted);
+        agent.data().validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
+        agent.data().relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
         let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME).take(MAX_CAPABILITIES);
         agent.set_custom_capabilities(names.cloned().collect());
     }

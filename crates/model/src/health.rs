@@ -25,6 +25,19 @@ pub struct HealthTree {
     pub components: Vec<(String, HealthTree)>,
 }
 
+/// The paths of the innermost unhealthy components, such as `pipeline:logs / receiver:otlp`.
+pub fn unhealthy_components(health: &wire::ComponentHealth) -> Vec<String> {
+    let mut paths = Vec::new();
+    for (name, part) in &health.component_health_map {
+        let inner = unhealthy_components(part);
+        paths.extend((inner.is_empty() && !part.healthy).then(|| name.clone()));
+        // A long name would be copied for every component below it.
+        let name: String = name.chars().take(if inner.is_empty() { 0 } else { 128 }).collect();
+        paths.extend(inner.into_iter().take(64).map(|path| format!("{name} / {path}")));
+    }
+    paths
+}
+
 impl From<wire::ComponentHealth> for HealthTree {
     fn from(health: wire::ComponentHealth) -> Self {
         let wire::ComponentHealth {

@@ -156,6 +156,25 @@ pub struct RolloutStage {
     pub started_at: String,
 }
 
+/// How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GateCoverage {
+    /// In a preview, the connected agents that would get the revision. Later, the agents released so far.
+    pub agents: u64,
+    /// Those that report health and were healthy before.
+    pub health: u64,
+    /// Those that report the health of their components.
+    #[schema(required)]
+    pub components: Option<u64>,
+    /// Those whose delivery is judged from their own metrics.
+    #[schema(required)]
+    pub telemetry: Option<u64>,
+    /// In a preview, the agents that can validate the revision before the first stage. Later, those that accepted it.
+    #[schema(required)]
+    pub validation: Option<u64>,
+}
+
 /// Response of `GET /assignments/{id}/timeline`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutTimeline {

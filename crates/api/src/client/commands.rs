@@ -4,10 +4,18 @@ use reqwest::Method;
 
 use super::{Client, ClientError, path_part};
 use crate::assignments::StagedPreview;
-use crate::commands::{AgentRestart, CustomMessage, CustomMessageList, NewAgentRestart, NewCustomMessage};
+use crate::commands::{
+    AgentRestart, CustomMessage, CustomMessageList, NewAgentRestart, NewCustomMessage, Validation,
+    ValidationRequest,
+};
 use crate::components::CheckedPreview;
 
 impl Client {
+    /// `POST /agents/validate-config`.
+    pub async fn validate_config(&self, request: &ValidationRequest) -> Result<Validation, ClientError> {
+        self.send(Method::POST, "/agents/validate-config", Some(request)).await
+    }
+
     /// `POST /restarts`.
     pub async fn restart_agents(&self, new: &NewAgentRestart) -> Result<AgentRestart, ClientError> {
         self.send(Method::POST, "/restarts", Some(new)).await

@@ -10,7 +10,7 @@ use server_base::http::problem::ApiError;
 
 use super::invalidation::catch_up;
 use crate::agents::sessions::{self, Session};
-use crate::configs::{Prepare, Prepared, SyncReply, own_metrics};
+use crate::configs::{Configs, Prepare, Prepared, SyncReply, own_metrics};
 use crate::opamp::{Endpoint, polls};
 use crate::peers::{Uid, route, wrap};
 use crate::restarts;
@@ -25,6 +25,10 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
             post(async |State(server): Agents| -> Reply<()> { Ok(Json(catch_up(&server, false).await?)) }),
         )
         .route(route::COUNT, post(async |State(server): Agents| Json(server.agents().len())))
+        .route(
+            Configs::COVERAGE,
+            post(async |State(server): Agents, Json(survey)| Json(Configs::survey(server, survey).await)),
+        )
         .route(route::FLUSH, post(flush))
         .route(route::METRICS, post(metrics))
         .route(route::POLL, post(poll))
@@ -37,6 +41,12 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         .route(route::RETRY, post(retry))
         .route(route::SESSIONS, post(find_sessions))
         .route(route::SYNC, post(sync))
+        .route(
+            Configs::VALIDATE,
+            post(async |State(server): Agents, Json(request)| {
+                Json(Configs::validate_here(&server, &request).await)
+            }),
+        )
         .layer(DefaultBodyLimit::disable())
         .with_state(server)
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError, RwLock};
 
-use model::{Assignment, AssignmentId, AssignmentState, Slot};
+use model::{Assignment, AssignmentId, AssignmentState, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,9 @@ const FAILURE_GROUPS: usize = 10;
 
 type Agents = HashMap<(AssignmentId, InstanceUid), Observed>;
 
+/// An agent of an assignment said goodbye at this time.
+pub(super) type Departure = (AssignmentId, Uid, UnixMillis);
+
 /// A server's answer to the leader, which sends the sequence number of the last answer that it got.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SyncReply {
@@ -32,6 +35,8 @@ pub(crate) struct SyncReply {
     is_full: bool,
     changed: Vec<(AssignmentId, Uid, Option<Observed>)>,
     news: Vec<(Uid, Slot, News)>,
+    #[serde(default)]
+    departures: Vec<Departure>,
     /// The agents that consoles should fetch again; `None` for all.
     touched: Option<Vec<Uid>>,
     failures: Vec<(String, u64, Uid)>,
@@ -53,6 +58,8 @@ struct Remote {
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     pub(super) news: Mutex<AllNews>,
+    /// Until the rollout task collects them, on the leader too.
+    pub(super) departures: Mutex<Vec<Departure>>,
     sent: Mutex<Sent>,
 }
 
@@ -72,6 +79,7 @@ pub(super) struct Synced {
     /// Whether a server has left or joined. Agents are then moving between servers.
     pub(super) members_changed: bool,
     pub(super) news: Vec<(InstanceUid, Slot, News)>,
+    pub(super) departures: Vec<Departure>,
 }
 
 impl Mirror {
@@ -153,6 +161,7 @@ impl Configs {
             is_complete: is_published,
             members_changed: servers.len() < known.max(peers.len()),
             news: Vec::new(),
+            departures: std::mem::take(&mut *lock(&self.relay.departures)),
         };
         for (peer, reply) in peers.iter().zip(replies) {
             let remote = servers.entry(peer.epoch).or_default();
@@ -162,6 +171,7 @@ impl Configs {
                         Some(uids) => self.hub.changed(uids.into_iter().map(|uid| uid.0)),
                         None => self.hub.all_changed(),
                     }
+                    synced.departures.append(&mut reply.departures);
                     remote.apply(reply, &plan, &mut synced.news);
                 }
                 Err(error) => {
@@ -207,7 +217,8 @@ impl Configs {
         let groups = self.failures.groups(clock::now(), FAILURE_GROUPS).into_iter();
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
         let touched = self.touched(&mut sent).filter(|_| !is_full);
-        SyncReply { sequence: sent.sequence, is_full, changed, news, touched, failures }
+        let departures = std::mem::take(&mut *lock(&self.relay.departures));
+        SyncReply { sequence: sent.sequence, is_full, changed, news, departures, touched, failures }
     }
 
     fn touched(&self, sent: &mut Sent) -> Option<Vec<Uid>> {

@@ -19,6 +19,8 @@ use crate::opamp::{Endpoint, LiveAgent};
 pub(super) struct Observed {
     pub(super) tracked: Option<Tracked>,
     pub(super) healthy: Option<bool>,
+    /// The set of its unhealthy components; `None` if it reports no components.
+    pub(super) components: Option<u64>,
     pub(super) silent: bool,
     /// The usual time between its polls.
     pub(super) gap: Option<Duration>,
@@ -54,6 +56,7 @@ impl Configs {
         Observed {
             tracked: self.tracked(agent, slot),
             healthy: data.health(),
+            components: data.unhealthy_components(),
             silent: data.is_silent(),
             gap,
             started: data.started(),

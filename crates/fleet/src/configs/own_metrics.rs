@@ -1,6 +1,8 @@
 //! The server as the destination of the agents' own metrics: OTLP/HTTP on the OpAMP port. Each agent is offered its own
 //! credential, which works while it is connected and assigned such a profile, and only for its own counts.
+//! Our supervisor needs no profile: it relays the same exports as custom messages.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -55,8 +57,20 @@ pub(super) fn destination(
 }
 
 impl Configs {
-    /// Whether an agent is asked to send its metrics to this server.
+    /// Whether an agent's metrics reach this server, in either way.
     pub(super) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
+        agent.data().relays_metrics.load(Ordering::Relaxed) || self.offers_endpoint_to(agent)
+    }
+
+    /// Takes an export that an agent's supervisor relays, unless the agent also sends it directly.
+    pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, export: &[u8]) {
+        if agent.data().is_approved() && export.len() <= MAX_EXPORT && !self.offers_endpoint_to(agent) {
+            let _ = record(self, agent.instance_uid(), export);
+        }
+    }
+
+    /// Whether an agent is asked to send its metrics to this server.
+    fn offers_endpoint_to(&self, agent: &LiveAgent) -> bool {
         let desired = self.tracked(agent, Slot::Telemetry).map(|tracked| tracked.desired);
         desired.is_some_and(|desired| self.plan().profile(desired).is_some_and(|one| one.metrics_to_server))
     }
@@ -72,7 +86,7 @@ fn authenticate(server: &Server<Endpoint>, headers: &HeaderMap) -> Option<Instan
     let collects = server
         .agents()
         .get(uid)
-        .map_or(configs.peers.cluster.is_shared(), |it| configs.collects_metrics_of(&it));
+        .map_or(configs.peers.cluster.is_shared(), |it| configs.offers_endpoint_to(&it));
     (is_valid && collects).then_some(uid)
 }
 
@@ -127,7 +141,7 @@ fn forward(server: Server<Endpoint>, uid: InstanceUid, body: &[u8]) -> Result<()
 /// Takes an export, in base64, that another server has authenticated.
 pub(crate) fn forwarded(server: &Server<Endpoint>, Uid(uid): Uid, body: String) {
     let configs = &server.handler().configs;
-    if server.agents().get(uid).is_some_and(|agent| configs.collects_metrics_of(&agent)) {
+    if server.agents().get(uid).is_some_and(|agent| configs.offers_endpoint_to(&agent)) {
         let _ = record(configs, uid, &BASE64_STANDARD.decode(body).unwrap_or_default());
     }
 }

@@ -4,11 +4,14 @@
 
 mod candidates;
 mod compare;
+mod coverage;
+mod departures;
 mod meet;
 mod release;
 mod rollback;
 mod steps;
 mod timeline;
+mod validation;
 mod watch;
 
 use std::collections::hash_map::Entry;
@@ -17,6 +20,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use model::assignment::rollout::Coverage;
+use model::assignment::strategy::Record;
 use model::assignment::{ApprovalState, FaultKind, Rollout, Standing, Step};
 use model::{Assignment, AssignmentId, AssignmentState, ConfigState, Place, RevisionId, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -54,6 +59,13 @@ fn is_assumed(standing: Standing, place: &Place) -> bool {
     standing == Standing::Applied && place.state == ConfigState::Offered
 }
 
+/// What an assignment's current rollout has stored about itself.
+fn record(assignment: &mut Assignment) -> &mut Record {
+    let new = Record { started: assignment.rollout_started, ..Record::default() };
+    let record = Record::of(assignment).unwrap_or(new);
+    assignment.rollout_strategy.record.insert(record)
+}
+
 /// The task.
 #[derive(Debug)]
 pub(crate) struct Rollouts {
@@ -63,6 +75,8 @@ pub(crate) struct Rollouts {
     pub(crate) hub: Arc<Hub>,
     /// The machine of each rollout under way, with the target and start that it was made for.
     running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
+    departures: HashMap<AssignmentId, departures::Departures>,
+    validations: validation::Validations,
     /// The last sample of each rollout's chart.
     sampled: HashMap<AssignmentId, RolloutSample>,
     /// What agents said when they could not apply something, until the next step was taken.
@@ -96,6 +110,8 @@ impl Rollouts {
             store,
             hub,
             running: HashMap::new(),
+            departures: HashMap::new(),
+            validations: HashMap::new(),
             sampled: HashMap::new(),
             faults: HashMap::new(),
             heard: AllNews::new(),
@@ -302,7 +318,11 @@ impl Rollouts {
         };
         let (change, drains) = self.decide(&plan, (assignment, target), now).await?;
         let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
-        let Some(change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
+        let Some(mut change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
+        if let Some((_, rollout)) = self.running.get(&id) {
+            let noted = &mut record(&mut change.assignment).coverage;
+            *noted = Coverage { validation: noted.validation, ..rollout.status(now).coverage };
+        }
         self.carry_out(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
         if let Some((_, rollout)) = self.running.get_mut(&id) {
             failed.into_iter().for_each(|(uid, kind)| rollout.record(uid, kind));
@@ -315,7 +335,7 @@ impl Rollouts {
 
     /// The change that a rollout's next step makes, and whether it releases every candidate.
     async fn decide(
-        &self,
+        &mut self,
         plan: &Plan,
         (assignment, target): (&Assignment, RevisionId),
         now: UnixMillis,
@@ -333,7 +353,18 @@ impl Rollouts {
         if self.awaits_reconnects(assignment, count as u64).await? {
             return Ok((None, false));
         }
-        let change = match rollout.step(now, count as u64) {
+        let (step, fleet, mut validated) = (rollout.step(now, count as u64), rollout.fleet(count as u64), 0);
+        if matches!(step, Step::Release(_)) {
+            match self.validation(assignment, &candidates) {
+                validation::Outcome::Pending => return Ok((None, false)),
+                validation::Outcome::Passed(agents) => validated = agents,
+                validation::Outcome::Rejected(fault) => {
+                    return Ok((Some(self.stop(plan, assignment, fault, now).await?), false));
+                }
+            }
+        }
+        let change = match step {
+            Step::Stop(fault) => Some(self.stop(plan, assignment, fault, now).await?),
             Step::AskApproval => {
                 let approval = ApprovalState::Pending;
                 Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
@@ -348,6 +379,10 @@ impl Rollouts {
         let Some(mut change) = change else { return Ok((None, false)) };
         if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
             change.event = steps::event(plan, &change.assignment);
+        }
+        if !change.grant.is_empty() {
+            let noted = record(&mut change.assignment);
+            (noted.fleet, noted.coverage.validation) = (fleet, noted.coverage.validation + validated);
         }
         let drains = count > 0 && change.grant.len() == count;
         Ok((Some(change), drains))

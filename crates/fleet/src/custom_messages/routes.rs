@@ -1,8 +1,10 @@
-//! /api/v1/agents/{uid}/custom-messages.
+//! /api/v1/agents/{uid}/custom-messages, and validation on an agent.
 
 use std::time::Duration;
 
-use api::commands::{CustomMessage, CustomMessageList, MAX_CUSTOM_DATA, NewCustomMessage};
+use api::commands::{
+    CustomMessage, CustomMessageList, MAX_CUSTOM_DATA, NewCustomMessage, Validation, ValidationRequest,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -26,7 +28,24 @@ use crate::targets;
 
 #[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().routes(routes!(list, send))
+    OpenApiRouter::new().routes(routes!(list, send)).routes(routes!(validate_config))
+}
+
+/// Has one matching agent under Muster's supervisor validate a configuration, without saving or applying it. For
+/// operators.
+#[utoipa::path(post, path = "/agents/validate-config", operation_id = "validate_config_on_agent", tag = "configs",
+    request_body = ValidationRequest, responses((status = OK, description = "The agent's verdict.", body = Validation)))]
+async fn validate_config(
+    State(context): State<Context>,
+    caller: Caller,
+    LargeBody(request): LargeBody<ValidationRequest>,
+) -> Result<Json<Validation>, ApiError> {
+    caller.require(Role::Operator)?;
+    let agents = targets::resolve(&context.store, None, Some(request.selector.clone()), false).await?;
+    // The agent is given the secrets that the files reference.
+    let entry = caller.entry("config.validate", "agents".to_owned());
+    context.store.record_action(entry.with(None, Some(json!({ "selector": request.selector })))).await?;
+    Ok(Json(context.configs.validate_files(&context.server, agents, request.files).await?))
 }
 
 /// Lists the recent custom messages to and from an agent. For operators.

@@ -5,8 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use model::UnixMillis;
+use model::assignment::delivery::bit;
+use model::health::unhealthy_components;
 use model::state::PollGap;
 use opamp_proto::server::Kept;
+use opamp_proto::wire::ComponentHealth;
 use store::AgentWrite;
 
 use super::OfferedCredential;
@@ -27,6 +30,11 @@ pub(crate) struct AgentState {
     idle: AtomicBool,
     /// The start time in its health report; 0 for none.
     started: AtomicU64,
+    has_components: AtomicBool,
+    unhealthy_components: AtomicU64,
+    /// Whether it has our supervisor's custom capabilities.
+    pub(crate) validates: AtomicBool,
+    pub(crate) relays_metrics: AtomicBool,
     pending: Mutex<Option<Arc<AgentWrite>>>,
     rhythm: Mutex<Rhythm>,
     placed: Mutex<Option<Box<Placed>>>,
@@ -38,21 +46,8 @@ pub(crate) struct AgentState {
     scrubbed: Mutex<Option<Box<[Kept; 2]>>>,
 }
 
-/// The first fields of ComponentHealth. The rest is skipped, not decoded.
-#[derive(Clone, Copy, prost::Message)]
-struct HealthHead {
-    #[prost(bool, tag = "1")]
-    healthy: bool,
-    #[prost(fixed64, tag = "2")]
-    start_time_unix_nano: u64,
-}
-
-/// The `status` of ComponentHealth.
-#[derive(Clone, prost::Message)]
-struct HealthStatus {
-    #[prost(string, tag = "4")]
-    status: String,
-}
+/// The last error of the upstream supervisor when it is stopped.
+const SUPERVISOR_STOPPED: &str = "Supervisor is shutdown";
 
 /// When a polling agent comes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -114,13 +109,32 @@ impl AgentState {
         self.idle.load(Ordering::Relaxed)
     }
 
-    /// Notes what an encoded ComponentHealth says about the agent as a whole.
+    /// The set of its unhealthy components; `None` if it reports no components.
+    pub(crate) fn unhealthy_components(&self) -> Option<u64> {
+        self.has_components.load(Ordering::Relaxed).then(|| self.unhealthy_components.load(Ordering::Relaxed))
+    }
+
+    /// Notes what an encoded ComponentHealth says. A Collector and the upstream supervisor report themselves unhealthy
+    /// on their way to an orderly goodbye, which is no lost health; after a crash, the supervisor reports the cause.
     pub(crate) fn set_health(&self, encoded: &[u8]) {
-        let health = <HealthHead as prost::Message>::decode(encoded).ok();
-        self.health.store(health.map_or(0, |health| 1 + u8::from(health.healthy)), Ordering::Relaxed);
-        self.started.store(health.map_or(0, |health| health.start_time_unix_nano), Ordering::Relaxed);
-        let status = || <HealthStatus as prost::Message>::decode(encoded).unwrap_or_default().status;
-        self.idle.store(self.started() == 0 && status() == "no configuration", Ordering::Relaxed);
+        let Ok(health) = <ComponentHealth as prost::Message>::decode(encoded) else {
+            return self.health.store(0, Ordering::Relaxed);
+        };
+        let is_stopping = !health.healthy
+            && match (health.status.as_str(), health.last_error.as_str()) {
+                ("StatusStopping" | "StatusStopped", _) | (_, SUPERVISOR_STOPPED) => true,
+                ("", "") => health.start_time_unix_nano == 0 && self.started() != 0,
+                _ => false,
+            };
+        if is_stopping && self.health().is_some() {
+            return;
+        }
+        self.health.store(1 + u8::from(health.healthy), Ordering::Relaxed);
+        self.started.store(health.start_time_unix_nano, Ordering::Relaxed);
+        self.idle.store(self.started() == 0 && health.status == "no configuration", Ordering::Relaxed);
+        let unhealthy = unhealthy_components(&health).iter().fold(0, |set, path| set | bit(&[path]));
+        self.unhealthy_components.store(unhealthy, Ordering::Relaxed);
+        self.has_components.store(!health.component_health_map.is_empty(), Ordering::Relaxed);
     }
 
     /// What it is to run, and how far it is.

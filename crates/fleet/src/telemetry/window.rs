@@ -6,7 +6,7 @@ use std::time::Duration;
 use agent_config::collector::Area;
 use api::telemetry::Throughput;
 use model::UnixMillis;
-use model::assignment::delivery::{MAX_SAMPLES, Sample};
+use model::assignment::delivery::{Flow, MAX_SAMPLES, SIGNALS, Sample, bit};
 
 use super::RETENTION;
 use super::otlp::{ACCEPTED, Counts, FAILED, QUEUED, REFUSED, Report, SENT, Series};
@@ -19,7 +19,17 @@ pub(crate) struct Window {
     samples: Vec<Sample>,
 }
 
+fn flow_of<'s>(sample: &'s mut Sample, series: &Series) -> Option<&'s mut Flow> {
+    sample.signals.get_mut(SIGNALS.iter().position(|signal| *signal == series.2)?)
+}
+
 impl Window {
+    /// The ID and signal of the exporter with this bit.
+    pub(crate) fn exporter(&self, wanted: u64) -> Option<(&str, &str)> {
+        let exporters = self.increase.keys().filter(|series| series.0 == Area::Exporter);
+        exporters.map(|(_, id, signal)| (&**id, *signal)).find(|(id, signal)| bit(&[id, signal]) == wanted)
+    }
+
     /// Oldest first.
     pub(crate) fn samples(&self) -> &[Sample] {
         &self.samples
@@ -47,13 +57,20 @@ impl Window {
             for field in [ACCEPTED, REFUSED, SENT, FAILED] {
                 increase[field] = counts[field].saturating_sub(before.map_or(0, |before| before[field]));
             }
-            if series.0 != Area::Processor {
-                sample.accepted = sample.accepted.saturating_add(increase[ACCEPTED]);
-                sample.sent = sample.sent.saturating_add(increase[SENT]);
-                sample.lost = sample.lost.saturating_add(increase[REFUSED]).saturating_add(increase[FAILED]);
-                sample.stalled |= counts[QUEUED] > 0 && increase[SENT] == 0;
+            if let Some(flow) = flow_of(&mut sample, series).filter(|_| series.0 != Area::Processor) {
+                let count = |field: usize| u32::try_from(increase[field]).unwrap_or(u32::MAX);
+                let lost = count(REFUSED).saturating_add(count(FAILED));
+                *flow = flow.plus(Flow { accepted: count(ACCEPTED), sent: count(SENT), lost });
             }
             self.increase.insert(series.clone(), increase);
+        }
+        for (series, counts) in self.increase.iter().filter(|(series, _)| series.0 == Area::Exporter) {
+            let has_input = flow_of(&mut sample, series).is_some_and(|flow| flow.accepted > 0);
+            let bit_if = |holds: bool| if holds { bit(&[&series.1, series.2]) } else { 0 };
+            sample.exporters.sending |= bit_if(counts[SENT] > 0);
+            sample.exporters.stalled |= bit_if(counts[SENT] == 0 && counts[QUEUED] > 0);
+            sample.exporters.losing |= bit_if(counts[FAILED] > counts[SENT]);
+            sample.exporters.starved |= bit_if(has_input && *counts == Counts::default());
         }
         self.last = report;
         self.samples.retain(|old| now.since(old.to) < RETENTION);
@@ -97,7 +114,9 @@ mod tests {
         for (start, time, sent, queued) in reports {
             window.record(report(start, time, sent, queued), UnixMillis(1_000_000 + time as i64 * 1000));
         }
-        let seen = |one: &Sample| (one.to.since(one.from).as_secs(), one.sent, one.stalled);
+        let seen = |one: &Sample| {
+            (one.to.since(one.from).as_secs(), one.signals[2].sent, one.exporters.stalled != 0)
+        };
         let samples: Vec<_> = window.samples().iter().map(seen).collect();
         assert_eq!(samples, [(10, 100, false), (10, 150, false), (10, 0, true), (4, 400, false)]);
         assert_eq!(window.throughput(Area::Exporter, "otlp", "logs").unwrap().sent, 100.0);

@@ -112,6 +112,38 @@ pub struct Status {
     pub allowed: u64,
     /// Those that the telemetry gate watches.
     pub measured: u64,
+    /// What the gates have covered so far.
+    pub coverage: Coverage,
+}
+
+/// How many agents each gate applies to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct Coverage {
+    /// All of them.
+    pub agents: u64,
+    /// Those that report health, and were healthy.
+    pub health: u64,
+    /// Those that report the health of their components.
+    pub components: u64,
+    /// Those whose delivery is judged.
+    pub telemetry: u64,
+    /// In a plan, those that can validate the revision first. Later, those that did.
+    pub validation: u64,
+}
+
+impl Coverage {
+    /// The coverage of both groups of agents.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            agents: self.agents + other.agents,
+            health: self.health + other.health,
+            components: self.components + other.components,
+            telemetry: self.telemetry + other.telemetry,
+            validation: self.validation + other.validation,
+        }
+    }
 }
 
 /// The size of a batch for so many agents: at least one.
@@ -119,6 +151,8 @@ pub fn batch_size(agents: u64, percent: u8) -> u64 {
     (agents * u64::from(percent.clamp(1, 100))).div_ceil(100).max(1)
 }
 
+#[cfg(test)]
+mod churn_tests;
 #[cfg(test)]
 mod gate_tests;
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::rollout::batch_size;
+use super::rollout::{Coverage, batch_size};
 
 /// The soak time of the first stage, unless the rollout is a single batch.
 pub const DEFAULT_SOAK: Duration = Duration::from_secs(60);
@@ -35,6 +35,27 @@ pub struct Strategy {
     pub on_failure: Option<OnFailure>,
     /// Whether delivery is watched.
     pub telemetry_gate: Option<bool>,
+    /// What the rollout that follows this strategy has noted. No operator sets it.
+    pub record: Option<Record>,
+}
+
+/// What a rollout stores about itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// When it started. A retry inherits the strategy, and must not take this record for its own.
+    pub started: crate::UnixMillis,
+    /// The number of agents that its stages are sized for; 0 before the first.
+    pub fleet: u64,
+    /// What its gates covered.
+    pub coverage: Coverage,
+}
+
+impl Record {
+    /// The record of an assignment's current or last rollout.
+    pub fn of(assignment: &super::Assignment) -> Option<Self> {
+        assignment.rollout_strategy.record.filter(|record| record.started == assignment.rollout_started)
+    }
 }
 
 stored_states! {
@@ -122,6 +143,7 @@ impl Strategy {
             failure_budget: self.failure_budget.or(base.failure_budget),
             on_failure: self.on_failure.or(base.on_failure),
             telemetry_gate: self.telemetry_gate.or(base.telemetry_gate),
+            record: base.record,
         }
     }
 
@@ -179,13 +201,13 @@ impl Strategy {
         }
     }
 
-    /// How many of `candidates` the next stage takes, other than a canary stage.
-    pub fn next_stage(&self, batch: u64, released: u64, candidates: u64) -> u64 {
+    /// How many of `candidates` the next stage takes, other than a canary stage. Percentages refer to `fleet`.
+    pub fn next_stage(&self, batch: u64, fleet: u64, released: u64, candidates: u64) -> u64 {
         if self.stages().is_empty() {
             return candidates.min(batch.max(1));
         }
-        let totals = self.stages().iter().map(|percent| batch_size(released + candidates, *percent));
-        let next = totals.into_iter().find(|total| *total > released);
+        let totals = self.stages().iter().map(|percent| batch_size(fleet, *percent));
+        let next = totals.into_iter().find(|total| *total > released).filter(|total| *total < fleet);
         next.map_or(candidates, |total| candidates.min(total - released))
     }
 
@@ -195,7 +217,7 @@ impl Strategy {
         let mut sizes = Vec::from_iter(self.canary().map(|_| canaries));
         let mut released = canaries;
         while released < agents {
-            let size = self.next_stage(batch_size(agents, percent), released, agents - released);
+            let size = self.next_stage(batch_size(agents, percent), agents, released, agents - released);
             sizes.push(size);
             released += size;
         }

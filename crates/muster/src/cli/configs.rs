@@ -151,6 +151,9 @@ pub(crate) struct ConfigsApply {
 pub(crate) struct ConfigsCheck {
     #[command(flatten)]
     pub(crate) sources: Sources,
+    /// Also have one matching agent under `muster supervisor` validate the files, without applying them
+    #[arg(long, value_name = "SELECTOR")]
+    pub(crate) on: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -1,9 +1,10 @@
 //! `muster configs`: look at configurations, check files, compare, remove, import. Writing them is `apply`.
 
 use api::Client;
+use api::commands::ValidationRequest;
 use api::configs::{
-    Check, CheckRequest, ConfigDetail, ConfigImport, ConfigQuery, ConfigSummary, Diff, DiffQuery, Draft,
-    DraftDiff, File,
+    Check, CheckRequest, ConfigDetail, ConfigImport, ConfigProblem, ConfigQuery, ConfigSummary, Diff,
+    DiffQuery, Draft, DraftDiff, File,
 };
 
 use super::agents::whole_uid;
@@ -134,15 +135,34 @@ async fn history(args: ConfigsHistory, global: &Global) -> Result<(), Failure> {
 async fn check(args: ConfigsCheck, global: &Global) -> Result<(), Failure> {
     let files = read_all(&args.sources.files)?.named(&[], None)?;
     let asked = CheckRequest { files, config: None };
-    let checked = client(&args.connection, global)?.check_config(&asked).await?;
+    let client = client(&args.connection, global)?;
+    let mut checked = client.check_config(&asked).await?;
+    let (mut accepted, mut rejected) = (String::new(), "the server would reject these files".to_owned());
+    if let Some(selector) = args.on.filter(|_| checked.valid) {
+        let mut request = ValidationRequest::default();
+        (request.selector, request.files) = (selector, asked.files);
+        let verdict = client.validate_config(&request).await?;
+        let host = verdict.host.map(|host| format!(" on {}", safe(&host))).unwrap_or_default();
+        let agent = format!("agent {}{host}", verdict.instance_uid);
+        (checked.valid, rejected) = (verdict.valid, format!("{agent} rejects these files"));
+        match verdict.error {
+            None => accepted = format!("\nValidated by {agent}."),
+            Some(message) => checked.problems.push(ConfigProblem {
+                file: agent,
+                severity: "error".into(),
+                message,
+                ..Default::default()
+            }),
+        }
+    }
     let Check { valid, problems, .. } = &checked;
     let lines = || problems.iter().map(output::problem).collect::<Vec<_>>();
     let table = || match problems.is_empty() {
-        true => "No problems found.".to_owned(),
-        false => lines().join("\n"),
+        true => format!("No problems found.{accepted}"),
+        false => lines().join("\n") + &accepted,
     };
     output::value(args.output.format, &checked, table, lines)?;
-    if *valid { Ok(()) } else { Err(Failure::new(Kind::Content, "the server would reject these files")) }
+    if *valid { Ok(()) } else { Err(Failure::new(Kind::Content, rejected)) }
 }
 
 async fn diff(args: ConfigsDiff, global: &Global) -> Result<(), Failure> {

@@ -95,7 +95,10 @@ pub(super) async fn finish(
         }
         None => (status, what.to_owned(), Ok(())),
     };
-    let table = || format!("assignment/{} {what}: {}", one.id, progress(&one));
+    let covered = one.gates.as_ref().filter(|_| limit.is_some());
+    covered.filter(|_| one.state == "done").into_iter().for_each(stages::warn_of_blind_gates);
+    let gates = stages::gates(covered, "validated it first");
+    let table = || format!("assignment/{} {what}: {}{gates}", one.id, progress(&one));
     output::value(format, &one, table, || vec![one.id.clone()])?;
     end
 }

@@ -29,6 +29,8 @@ impl Rollouts {
                     == (AssignmentState::Rolling, Some(*target), *started)
             })
         });
+        self.validations.retain(|id, _| plan.assignment(*id).is_some_and(|one| one.target.is_some()));
+        self.note_departures(&plan, synced.departures);
         let mut result = Ok(());
         for assignment in plan.assignments() {
             if let (AssignmentState::Rolling, Some(target)) = (assignment.state, assignment.target) {
@@ -50,6 +52,9 @@ impl Rollouts {
             Some((_, rollout)) => rollout,
             None => Rollout::new(assignment.batch_size, self.absence),
         };
+        if !known {
+            rollout.set_hold(super::coverage::hold(plan, assignment));
+        }
         let mut fresh = Vec::new();
         if !known && assignment.settled == Some(target) {
             self.configs.observe_all(&self.server, assignment, |uid, observed| {

@@ -10,7 +10,6 @@ use model::{Assignment, AssignmentId, AssignmentState, Grant, RevisionId, Select
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
-use server_base::clock;
 use store::{AssignmentChange, StoreError};
 
 use super::super::baselines::Outsider;
@@ -18,6 +17,7 @@ use super::super::offers::installed_package;
 use super::super::placed::Placed;
 use super::super::{Configs, Plan};
 use super::Rollouts;
+use super::coverage::Effects;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Uid, route, wrap};
 
@@ -86,20 +86,23 @@ impl Configs {
         server: &Server<Endpoint>,
         request: &Prepare,
     ) -> Result<Vec<Prepared>, StoreError> {
-        let (plan, now) = (self.plan(), clock::now());
+        let plan = self.plan();
         let assignment = plan.assignment(request.assignment).ok_or(StoreError::Missing("the assignment"))?;
         let (selector, mut by_hash, mut prepared) = (canary(assignment), HashMap::new(), Vec::new());
         let (mut outsiders, local_only) = (Vec::new(), restore::local_only().map(|files| files.hash()));
+        let effects = Effects::of_goal(&plan, assignment);
         for &Uid(uid) in &request.agents {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
+                let unhealthy = agent.data().unhealthy_components().unwrap_or(0);
+                let baseline = Baseline::with_components(self.delivery(&agent, effects), unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {
                     let (given, outsider) = outsider(agent, local_only.as_deref());
                     outsiders.extend(outsider);
                     given
                 });
-                prepared.push((Uid(uid), previous, self.telemetry.baseline(uid, now)));
+                prepared.push((Uid(uid), previous, baseline));
             }
         }
         let saved = self.save_configs(&plan, assignment.id, outsiders).await?;
@@ -165,7 +168,7 @@ fn outsider(agent: Arc<LiveAgent>, local_only: Option<&[u8]>) -> (Given, Option<
     (if is_remote { Given::Unknown } else { Given::Empty }, Some(Outsider { agent, is_remote, is_collector }))
 }
 
-fn attributes(agent: &LiveAgent) -> model::Attributes {
+pub(super) fn attributes(agent: &LiveAgent) -> model::Attributes {
     let placed = agent.data().placed();
     agent.read(|session| placed.as_deref().unwrap_or(&Placed::new()).attributes(session))
 }

@@ -1,17 +1,20 @@
 //! What the steps of a rollout change, and how they stand in the audit trail and the log.
 
-use model::assignment::delivery::Verdict;
+use model::assignment::delivery::{SIGNALS, Scope, Verdict, bit};
 use model::assignment::rollout::{ANSWER_WITHIN, RESTART_LOOP};
 use model::assignment::strategy::OnFailure;
 use model::assignment::{ApprovalState, Fault, FaultKind};
+use model::health::unhealthy_components;
 use model::{Assignment, AssignmentId, AssignmentState, RevisionId, UnixMillis};
-use opamp_proto::InstanceUid;
+use opamp_proto::wire::{ComponentHealth, Message as _};
+use opamp_proto::{InstanceUid, Part};
 use serde_json::json;
 use store::webhooks::{Event, EventKind};
 use store::{AssignmentChange, AuditEntry, StoreError};
 
 use super::super::Plan;
 use super::super::change::told;
+use super::super::placed::fit_for_people;
 use super::Rollouts;
 
 /// So many of those who left are named.
@@ -27,6 +30,8 @@ impl Rollouts {
         now: UnixMillis,
     ) -> Result<AssignmentChange, StoreError> {
         let left = match fault.kind {
+            _ if !fault.text.is_empty() => Some(fault.text.clone()),
+            FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
             FaultKind::Left => Some(self.left(assignment, now).await?),
             _ => None,
         };
@@ -45,7 +50,9 @@ impl Rollouts {
             FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
             FaultKind::Telemetry => {
                 match rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.verdict(uid)) {
-                    Some(Verdict::Failing(symptom)) => symptom.describe().to_owned(),
+                    Some(Verdict::Failing(symptom, scope)) => {
+                        symptom.describe().to_owned() + &self.scope_name(fault.agent, scope)
+                    }
                     _ => "it stopped delivering".to_owned(),
                 }
             }
@@ -66,10 +73,55 @@ impl Rollouts {
         Ok(AssignmentChange { revert, event: event(plan, &to), ..AssignmentChange::of(to) })
     }
 
+    /// Names the component that became unhealthy, if the agent as a whole has not.
+    async fn unhealthy_component(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        agent: Option<InstanceUid>,
+    ) -> Result<Option<String>, StoreError> {
+        let Some(uid) = agent else { return Ok(None) };
+        let before =
+            plan.grant(assignment.id, uid).and_then(|grant| grant.baseline).map_or(0, |it| it.unhealthy);
+        let stored = self.store.get_agent(uid).await?;
+        let health =
+            stored.and_then(|agent| ComponentHealth::decode(agent.parts.get(Part::Health)?.clone()).ok());
+        let mut paths = health.iter().filter(|root| root.healthy).flat_map(unhealthy_components);
+        let path = paths.find(|path| bit(&[path]) & before == 0);
+        Ok(path.map(|path| fit_for_people(&format!("its component {path} became unhealthy"))))
+    }
+
+    /// The signal or exporter in parentheses. Only the server that holds an agent knows its exporters.
+    fn scope_name(&self, agent: Option<InstanceUid>, scope: Scope) -> String {
+        let name = match scope {
+            Scope::Agent => None,
+            Scope::Signal(index) => Some(SIGNALS[index].to_owned()),
+            Scope::Exporter(bit) => agent.and_then(|uid| {
+                self.configs
+                    .telemetry
+                    .read(uid, |it| it.exporter(bit).map(|(id, signal)| format!("{signal} to {id}")))?
+            }),
+        };
+        name.map(|name| format!(" ({})", fit_for_people(&name))).unwrap_or_default()
+    }
+
     /// Who left, by name.
     async fn left(&self, assignment: &Assignment, now: UnixMillis) -> Result<String, StoreError> {
         let rollout = self.running.get(&assignment.id);
-        let left = rollout.map(|(_, rollout)| rollout.left(now)).unwrap_or_default();
+        let (unanswered, early) =
+            rollout.map(|(_, it)| (it.left(now), it.departed_untested(now))).unwrap_or_default();
+        let (left, what) = match early.len() > unanswered.len() {
+            true => (early, "the revision may shut agents down; these left soon after the update".to_owned()),
+            false => {
+                let batch = assignment.batches;
+                (
+                    unanswered,
+                    format!(
+                        "no agent in batch {batch} applied the configuration; they disconnected before responding"
+                    ),
+                )
+            }
+        };
         let mut names = Vec::new();
         for uid in left.iter().take(NAMED) {
             let facts = self.store.get_agent(*uid).await?.map(|agent| agent.summary.facts);
@@ -80,11 +132,7 @@ impl Rollouts {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        Ok(format!(
-            "no agent in batch {} applied the configuration; they disconnected before responding: {}{more}",
-            assignment.batches,
-            names.join(", ")
-        ))
+        Ok(format!("{what}: {}{more}", names.join(", ")))
     }
 
     fn no_answer(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {

@@ -1,5 +1,5 @@
-//! Feeds the gates that reports do not trigger: connections, restarts and delivery. Polling them here keeps the cost
-//! off heartbeats and status reports.
+//! Feeds the gates that reports do not trigger: connections, restarts, components and delivery. Polling them here
+//! keeps the cost off heartbeats and status reports.
 
 use std::time::Instant;
 
@@ -24,13 +24,20 @@ impl Rollouts {
             let mut others = Others::default();
             self.split(assignment, &latest)[1].iter().for_each(|sample| others.add(sample, now));
             let Some((_, rollout)) = self.running.get_mut(&assignment.id) else { continue };
+            let departures = self.departures.entry(assignment.id).or_default();
+            rollout.set_others_departed(departures.others);
             for uid in rollout.watched() {
                 let measured = rollout.is_measured(uid);
                 let agent = self.configs.observe(&self.server, assignment, uid, measured);
                 let gap = agent.as_ref().and_then(|agent| agent.gap);
                 let agent = agent.filter(|agent| !agent.silent);
                 rollout.look(uid, agent.is_some(), gap, now);
+                rollout.set_departed(uid, agent.is_none() && departures.released.contains_key(&uid));
                 let Some(agent) = agent else { continue };
+                if departures.released.get(&uid).is_some_and(|left| *left <= agent.since) {
+                    departures.released.remove(&uid);
+                }
+                rollout.check_components(uid, agent.components, now);
                 rollout.observe(uid, agent.incarnation(), now);
                 if let Some(collects) = agent.collects.filter(|_| measured) {
                     rollout.measure(uid, collects.then_some(&agent.samples[..]), &others, now);

@@ -158,6 +158,7 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
     status.strategy = strategy::json(&one.strategy);
     status.rollout_strategy = strategy::in_effect(&one.rollout_strategy, one.rollout_percent);
     status.stage = strategy::stage(plan, one, statuses.get(&one.id));
+    status.gates = strategy::covered(one, statuses.get(&one.id));
     status.assignment = AssignmentJson {
         id: one.id.to_string(),
         config: known.map(|known| known.config.clone()).unwrap_or_default(),

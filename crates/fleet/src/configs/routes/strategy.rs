@@ -1,11 +1,11 @@
 //! Rollout strategies and stages between the API and the model.
 
-use api::assignments::{RolloutStage, RolloutStrategy};
-use model::assignment::rollout::{Phase, Status};
-use model::assignment::strategy::{MAX_SOAK, MAX_STAGES};
+use api::assignments::{GateCoverage, RolloutStage, RolloutStrategy};
+use model::assignment::rollout::{Coverage, Phase, Status};
+use model::assignment::strategy::{MAX_SOAK, MAX_STAGES, Record};
 use model::assignment::{ApprovalState, Given, Strategy};
 use model::states::StagePhase;
-use model::{Assignment, AssignmentState, Selector};
+use model::{Assignment, AssignmentState, Selector, Slot};
 use serde::de::DeserializeOwned;
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
@@ -49,6 +49,7 @@ pub(super) fn parse(asked: RolloutStrategy) -> Result<Strategy, ApiError> {
         failure_budget: budget.transpose()?,
         on_failure: word("on_failure", asked.on_failure, "use pause or rollback")?,
         telemetry_gate,
+        record: None,
     })
 }
 
@@ -102,6 +103,7 @@ pub(in crate::configs) fn in_effect(strategy: &Strategy, percent: u8) -> Rollout
         failure_budget: Some(strategy.budget()),
         on_failure: Some(Default::default()),
         telemetry_gate: Some(true),
+        record: None,
     }))
 }
 
@@ -136,4 +138,25 @@ pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> R
         (stage.failures_allowed, stage.telemetry_agents) = (status.allowed, status.measured);
     }
     stage
+}
+
+/// What the gates of a rollout with this strategy cover of what they could.
+pub(super) fn gates(could: Coverage, slot: Slot, strategy: &Strategy, percent: u8) -> GateCoverage {
+    let (first, later) = strategy.soaks(percent);
+    let soaks = !first.max(later).is_zero();
+    let measures = soaks && strategy.telemetry_gate != Some(false) && slot != Slot::Telemetry;
+    let validates = slot == Slot::Config && !strategy.is_at_once(percent);
+    let mut gates = GateCoverage::default();
+    (gates.agents, gates.health) = (could.agents, could.health);
+    gates.components = soaks.then_some(could.components);
+    gates.telemetry = measures.then_some(could.telemetry);
+    gates.validation = validates.then_some(could.validation);
+    gates
+}
+
+/// What the gates of an assignment's current or last rollout have covered; `None` if that was not recorded.
+pub(super) fn covered(one: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
+    let live = status.filter(|_| one.state == AssignmentState::Rolling).map(|status| status.coverage);
+    let coverage = live.or(Record::of(one).map(|record| record.coverage))?;
+    Some(gates(coverage, one.slot, &one.rollout_strategy, one.rollout_percent))
 }

@@ -5,21 +5,21 @@ use proptest::prelude::*;
 use super::*;
 
 /// Accepted, sent, lost, stalled.
-type Counts = (u64, u64, u64, bool);
+type Counts = (u32, u32, u32, bool);
 
 const FINE: Counts = (100, 100, 0, false);
 const QUIET: Counts = (0, 0, 0, false);
 const DEAD_ENDPOINT: Counts = (100, 0, 0, true);
+const LOGS: Scope = Scope::Signal(2);
+const EXPORTER: Scope = Scope::Exporter(1);
 const UPDATED: UnixMillis = UnixMillis(50_000);
 
 fn samples(counts: impl IntoIterator<Item = Counts>) -> Vec<Sample> {
     let sample = |((accepted, sent, lost, stalled), number): (Counts, i64)| Sample {
         from: UnixMillis(number * 10_000),
         to: UnixMillis(number * 10_000 + 10_000),
-        accepted,
-        sent,
-        lost,
-        stalled,
+        signals: [Flow::default(), Flow::default(), Flow { accepted, sent, lost }, Flow::default()],
+        exporters: Exporters { stalled: stalled.into(), ..Exporters::default() },
     };
     counts.into_iter().zip(0..).map(sample).collect()
 }
@@ -29,8 +29,21 @@ fn verdict_at(before: [Counts; 5], after: &[Counts], other: Counts, delay: u64) 
     let now = all.last().unwrap().to.after(Duration::from_secs(delay));
     let mut others = Others::default();
     others.add(&Sample { from: now.before(Duration::from_secs(10)), to: now, ..samples([other])[0] }, now);
-    let update = Update { released: UPDATED, applied: UPDATED, confirm: Duration::from_secs(30) };
-    Baseline::of(&all[..5], UPDATED).unwrap().judge(&all, update, &others, now)
+    Baseline::of(&all[..5], UPDATED).unwrap().judge(&all, update(0), &others, now)
+}
+
+fn update(hold: u64) -> Update {
+    let (confirm, hold) = (Duration::from_secs(30), Duration::from_secs(hold));
+    Update { released: UPDATED, applied: UPDATED, doubted: UPDATED, confirm, hold }
+}
+
+/// The verdict after each report. `shape` gets every sample with its number; the first after the update is 0.
+fn verdicts(reports: usize, hold: u64, shape: impl Fn(&mut Sample, i64)) -> Vec<Verdict> {
+    let mut all = samples(vec![FINE; 5 + reports]);
+    all.iter_mut().zip(-5..).for_each(|(sample, number)| shape(sample, number));
+    let baseline = Baseline::of(&all[..5], UPDATED).unwrap();
+    let judge = |last: usize| baseline.judge(&all[..=last], update(hold), &Others::default(), all[last].to);
+    (5..all.len()).map(judge).collect()
 }
 
 fn verdict(before: Counts, after: &[Counts]) -> Verdict {
@@ -39,17 +52,21 @@ fn verdict(before: Counts, after: &[Counts]) -> Verdict {
 
 #[test]
 fn each_way_to_stop_delivering_fails_once_it_has_lasted() {
-    for (after, symptom) in [
-        (DEAD_ENDPOINT, Symptom::Stalled),
-        ((100, 100, 0, true), Symptom::Stalled),
-        ((100, 0, 100, false), Symptom::Loss),
-        ((70, 70, 30, false), Symptom::Loss),
-        ((100, 5, 0, false), Symptom::Undelivered),
-        (QUIET, Symptom::Idle),
+    for (after, symptom, scope) in [
+        (DEAD_ENDPOINT, Symptom::Stalled, EXPORTER),
+        ((100, 100, 0, true), Symptom::Stalled, EXPORTER),
+        ((100, 0, 100, false), Symptom::Loss, LOGS),
+        ((70, 70, 30, false), Symptom::Loss, LOGS),
+        ((100, 5, 0, false), Symptom::Undelivered, LOGS),
+        (QUIET, Symptom::Idle, LOGS),
     ] {
         assert_eq!(verdict(FINE, &[after; 2]), Verdict::Pending, "{symptom:?}");
-        assert_eq!(verdict(FINE, &[after; 3]), Verdict::Failing(symptom));
-        assert_eq!(verdict(FINE, &[FINE, FINE, after, after, after]), Verdict::Failing(symptom), "late");
+        assert_eq!(verdict(FINE, &[after; 3]), Verdict::Failing(symptom, scope));
+        assert_eq!(
+            verdict(FINE, &[FINE, FINE, after, after, after]),
+            Verdict::Failing(symptom, scope),
+            "late"
+        );
         assert_eq!(verdict(FINE, &[after, after, FINE]), Verdict::Delivering, "a slow start: {symptom:?}");
     }
 }
@@ -73,34 +90,93 @@ fn sporadic_traffic_is_waited_for_and_gaps_do_not_hide_a_failure() {
     let (before, dropped) = ([FINE, QUIET, QUIET, FINE, QUIET], (100, 0, 100, false));
     assert_eq!(verdict_at(before, &[QUIET; 2], FINE, 0), Verdict::Pending);
     assert_eq!(verdict_at(before, &[QUIET; 3], FINE, 0), Verdict::Delivering);
-    assert_eq!(verdict_at(before, &[dropped, QUIET, dropped], FINE, 0), Verdict::Failing(Symptom::Loss));
+    assert_eq!(
+        verdict_at(before, &[dropped, QUIET, dropped], FINE, 0),
+        Verdict::Failing(Symptom::Loss, LOGS)
+    );
 }
 
 #[test]
 fn an_outage_that_the_others_share_holds_the_rollout_and_shared_quiet_does_not() {
     assert_eq!(verdict_at([FINE; 5], &[DEAD_ENDPOINT; 20], (100, 0, 100, false), 0), Verdict::Pending);
     assert_eq!(verdict_at([FINE; 5], &[QUIET; 20], QUIET, 0), Verdict::Delivering);
-    assert_eq!(verdict_at([FINE; 5], &[DEAD_ENDPOINT; 3], QUIET, 0), Verdict::Failing(Symptom::Stalled));
+    assert_eq!(
+        verdict_at([FINE; 5], &[DEAD_ENDPOINT; 3], QUIET, 0),
+        Verdict::Failing(Symptom::Stalled, EXPORTER)
+    );
 }
 
 #[test]
 fn reports_from_before_the_update_prove_nothing_and_silence_fails() {
     assert_eq!(verdict_at([FINE; 5], &[], FINE, 45), Verdict::Pending);
-    assert_eq!(verdict_at([FINE; 5], &[], FINE, 46), Verdict::Failing(Symptom::Silent));
+    assert_eq!(verdict_at([FINE; 5], &[], FINE, 46), Verdict::Failing(Symptom::Silent, Scope::Agent));
     assert_eq!(Baseline::of(&samples([FINE]), UnixMillis(56_000)), None);
     assert_eq!(Baseline::of(&[], UPDATED), None);
+}
+
+#[test]
+fn a_signal_that_is_dropped_fails_while_the_others_flow() {
+    let seen = verdicts(3, 0, |sample, number| {
+        sample.signals[0] = Flow { accepted: 23, sent: 23, lost: 0 };
+        sample.signals[2] = Flow { accepted: 77, sent: if number < 0 { 77 } else { 0 }, lost: 0 };
+    });
+    assert_eq!(seen, [Verdict::Pending, Verdict::Pending, Verdict::Failing(Symptom::Undelivered, LOGS)]);
+}
+
+#[test]
+fn an_exporter_fails_beside_one_that_works_and_one_that_was_broken() {
+    let before = Exporters { sending: 1 | 2, stalled: 4, losing: 8, starved: 16 };
+    for (after, symptom) in [
+        (Exporters { stalled: 4 | 1, ..before }, Symptom::Stalled),
+        (Exporters { losing: 8 | 1, ..before }, Symptom::Loss),
+        (Exporters { starved: 16 | 1, ..before }, Symptom::Starved),
+    ] {
+        let after = Exporters { sending: 2, ..after };
+        let seen =
+            verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
+        assert_eq!(seen[2], Verdict::Failing(symptom, EXPORTER));
+    }
+    assert_eq!(verdicts(6, 0, |sample, _| sample.exporters = before), [Verdict::Delivering; 6]);
+}
+
+#[test]
+fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
+    let held = |is_dead: bool| {
+        verdicts(40, 120, move |sample, number| {
+            // The two signals are flushed at different times.
+            for (index, phase) in [(0, 7), (2, 11)] {
+                let sent = if number < 0 { 100 } else { 1200 * u32::from(!is_dead && number % 12 == phase) };
+                sample.signals[index] = Flow { accepted: 100, sent, lost: 0 };
+                sample.exporters.stalled |= u64::from(sent == 0) << index;
+            }
+        })
+    };
+    assert_eq!(held(false), [&[Verdict::Pending; 11][..], &[Verdict::Delivering; 29]].concat());
+    assert_eq!(held(true)[13..15], [Verdict::Pending, Verdict::Failing(Symptom::Stalled, EXPORTER)]);
+}
+
+#[test]
+fn a_stored_baseline_with_only_a_total_still_judges() {
+    let stored = r#"{"sent_per_million":1000000,"lost_permille":0,"interval_seconds":10,"idle":false,"steady":true,"stalled":true}"#;
+    let baseline: Baseline = serde_json::from_str(stored).unwrap();
+    let judge =
+        |counts| baseline.judge(&samples([counts; 8]), update(0), &Others::default(), UnixMillis(80_000));
+    assert_eq!(judge((100, 100, 0, true)), Verdict::Delivering);
+    assert_eq!(judge(DEAD_ENDPOINT), Verdict::Failing(Symptom::Undelivered, Scope::Agent));
+    let new = Baseline::with_components(Baseline::of(&samples([FINE; 5]), UPDATED), u64::MAX);
+    assert_eq!(serde_json::from_str(&serde_json::to_string(&new).unwrap()).ok(), new);
 }
 
 proptest! {
     #[test]
     fn an_agent_that_behaves_as_before_never_fails(
-        counts in (0..5000u64, 0..5000u64, 0..5000u64, any::<bool>()), reports in 1..20usize,
+        counts in (0..5000u32, 0..5000u32, 0..5000u32, any::<bool>()), reports in 1..20usize,
     ) {
-        prop_assert!(!matches!(verdict(counts, &vec![counts; reports]), Verdict::Failing(_)));
+        prop_assert!(!matches!(verdict(counts, &vec![counts; reports]), Verdict::Failing(..)));
     }
 
     #[test]
     fn extreme_counts_are_judged(before in any::<[Counts; 5]>(), after in prop::collection::vec(any::<Counts>(), 0..2)) {
-        prop_assert!(!matches!(verdict_at(before, &after, FINE, 0), Verdict::Failing(_)), "one sample is never enough");
+        prop_assert!(!matches!(verdict_at(before, &after, FINE, 0), Verdict::Failing(..)), "one sample is never enough");
     }
 }

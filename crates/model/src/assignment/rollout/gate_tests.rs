@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::{ProptestConfig, prop, prop_assert, prop_assert_eq, proptest};
 
-use super::super::delivery::{Baseline, Others, Sample};
+use super::super::delivery::{Baseline, Flow, Others, Sample};
 use super::super::strategy::{Approval, Budget};
 use super::super::tests::assignment;
 use super::super::{ApprovalState, Assignment, Grant, RevisionId, Standing, Strategy};
@@ -20,6 +20,7 @@ enum Harm {
     Flaps,
     RestartsEvery(i64),
     Disconnects,
+    LosesComponent,
     StopsDelivering,
 }
 
@@ -52,8 +53,11 @@ fn samples(second: i64, stopped_at: Option<i64>) -> Vec<Sample> {
     let sample = |end: i64| Sample {
         from: UnixMillis(end * 1000 - 1000),
         to: UnixMillis(end * 1000),
-        accepted: 10,
-        sent: if stopped_at.is_some_and(|at| end > at) { 0 } else { 10 },
+        signals: [Flow {
+            accepted: 10,
+            sent: if stopped_at.is_some_and(|at| end > at) { 0 } else { 10 },
+            lost: 0,
+        }; 4],
         ..Sample::default()
     };
     (second - 63..=second).map(sample).collect()
@@ -95,6 +99,7 @@ impl World {
         let restarts = if let Some((Harm::RestartsEvery(period), age)) = harm { 1 + age / period } else { 0 };
         self.rollout.observe(uid, Incarnation { started: 1 + restarts as u64, session: 1 }, now);
         if !is(Harm::Disconnects) {
+            self.rollout.check_components(uid, Some(1 | (u64::from(is(Harm::LosesComponent)) * 2)), now);
             let stopped_at = harm.filter(|_| is(Harm::StopsDelivering)).map(|(_, age)| self.second - age);
             self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &Others::default(), now);
         }
@@ -126,7 +131,13 @@ impl World {
                         self.agents[number as usize].was_healthy,
                         now,
                     );
-                    let grant = Grant { baseline: Baseline::of(&samples(self.second, None), now), ..grant };
+                    let grant = Grant {
+                        baseline: Baseline::with_components(
+                            Baseline::of(&samples(self.second, None), now),
+                            1,
+                        ),
+                        ..grant
+                    };
                     self.rollout.release(uid(number), &grant);
                     self.grants.insert(number, grant);
                 }
@@ -166,6 +177,7 @@ fn each_late_failure_stops_the_first_stage() {
     for (harm, after, kind) in [
         (Harm::Fails, 55, FaultKind::Failed),
         (Harm::Unhealthy, 5, FaultKind::HealthLost),
+        (Harm::LosesComponent, 59, FaultKind::HealthLost),
         (Harm::Flaps, 59, FaultKind::HealthLost),
         (Harm::RestartsEvery(50), 50, FaultKind::RestartLoop),
         (Harm::Disconnects, 59, FaultKind::Disconnected),

@@ -6,12 +6,15 @@ use std::time::Duration;
 use opamp_proto::InstanceUid;
 
 use super::released::{Gates, Incarnation, Released};
-use super::{ANSWER_WITHIN, Fault, FaultKind, Phase, Status, Step};
+use super::{ANSWER_WITHIN, Coverage, Fault, FaultKind, Phase, Status, Step};
 use crate::assignment::delivery::{Others, Sample, Update, Verdict};
 use crate::assignment::standing::Standing;
-use crate::assignment::strategy::DEFAULT_SOAK;
+use crate::assignment::strategy::{DEFAULT_SOAK, Record};
 use crate::assignment::{ApprovalState, Assignment, Grant, Slot, Strategy};
 use crate::time::UnixMillis;
+
+/// Fewer goodbyes than this say nothing about a revision.
+const EXODUS: u64 = 3;
 
 /// A rollout that is under way.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +30,11 @@ pub struct Rollout {
     approval: ApprovalState,
     /// Whether a stage has taken every candidate.
     drained: bool,
+    record: Record,
+    /// How long the revision may hold data back on purpose.
+    hold: Duration,
+    /// How many agents that were not released have said goodbye.
+    others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
 }
 
@@ -47,6 +55,44 @@ impl Rollout {
         self.soaks = self.strategy.soaks(assignment.rollout_percent);
         (self.batch_size, self.stage) = (assignment.batch_size, assignment.batches);
         self.approval = assignment.approval;
+        self.record = Record::of(assignment).unwrap_or_default();
+    }
+
+    /// Tells the telemetry gate how long the revision may hold data back on purpose.
+    pub const fn set_hold(&mut self, hold: Duration) {
+        self.hold = hold;
+    }
+
+    /// How many agents that were not released have said goodbye since the start: the fleet's usual churn.
+    pub const fn set_others_departed(&mut self, count: u64) {
+        self.others_departed = count;
+    }
+
+    /// Whether a released agent that is not connected said goodbye.
+    pub fn set_departed(&mut self, uid: InstanceUid, departed: bool) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.departed = departed;
+        }
+    }
+
+    /// The set of a connected agent's unhealthy components; `None` if it reports no components.
+    pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: UnixMillis) {
+        let soaks = self.gates().soaks;
+        let Some(one) = self.released.get_mut(&uid).filter(|one| one.failure.is_none()) else { return };
+        let new = unhealthy.unwrap_or(0) & !one.baseline.map_or(0, |baseline| baseline.unhealthy);
+        let counts = soaks && one.was_healthy && one.standing == Standing::Applied;
+        one.has_components = unhealthy.is_some() && counts;
+        one.degraded_since = one.degraded_since.or(Some(now)).filter(|_| counts && new != 0);
+    }
+
+    fn departed(&self) -> u64 {
+        self.released.values().filter(|one| one.departed).count() as u64
+    }
+
+    /// The number of agents that stages are sized for: as at the first stage, unless the fleet has grown by half.
+    pub fn fleet(&self, candidates: u64) -> u64 {
+        let live = self.released.len() as u64 - self.departed() + candidates;
+        if live * 2 <= self.record.fleet * 3 { self.record.fleet } else { live }
     }
 
     pub(super) fn gates(&self) -> Gates {
@@ -120,7 +166,11 @@ impl Rollout {
         let confirm = self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK);
         let Some(one) = self.released.get_mut(&uid).filter(|one| one.failure.is_none()) else { return };
         let (Some(baseline), Some(applied)) = (one.baseline, one.applied_at) else { return };
-        let update = Update { released: one.granted, applied: applied.max(one.since), confirm };
+        let (applied, hold) = (applied.max(one.since), self.hold);
+        let doubted =
+            if one.verdict == Verdict::Pending { one.doubted_since.unwrap_or(applied) } else { now };
+        let update = Update { released: one.granted, applied, doubted, confirm, hold };
+        one.has_metrics = samples.is_some();
         let verdict =
             samples.map_or(Verdict::Delivering, |samples| baseline.judge(samples, update, others, now));
         if (one.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
@@ -218,7 +268,12 @@ impl Rollout {
             status.failed += u64::from(is_failed);
             status.healthy += u64::from(!is_failed && !one.forgiven && one.is_settled());
             status.measured += u64::from(one.is_measured(gates));
+            status.coverage.health += u64::from(one.was_healthy && one.healthy.is_some());
+            status.coverage.components += u64::from(one.has_components);
+            status.coverage.telemetry += u64::from(one.has_metrics);
         }
+        status.coverage =
+            Coverage { agents: released, validation: self.record.coverage.validation, ..status.coverage };
         status
     }
 
@@ -241,22 +296,71 @@ impl Rollout {
         if let Some(Phase::Applying(due)) = status.phase {
             return Step::Wait(Some(due));
         }
-        match self.left(now).first().filter(|_| !self.last_batch_has_it()) {
+        let left = self.left(now);
+        let may_return = |one: &Released| one.gone.is_some_and(|gone| now < gone.after(one.absence));
+        match left.first().filter(|_| !self.last_batch_has_it()) {
             Some(_) if self.absence.is_none() => return Step::Wait(None),
+            Some(_) if left.iter().filter_map(|uid| self.released.get(uid)).any(may_return) => {
+                return Step::Wait(None);
+            }
             Some(uid) => return stop((*uid, FaultKind::Left)),
             None => {}
         }
-        // In a fleet that agents keep joining, there are new candidates after every soak.
-        let only_stragglers = gates.soaks && self.drained && candidates * 10 <= status.released;
         match status.phase {
-            Some(Phase::Soaking(until)) => Step::Wait(Some(until)),
-            Some(_) => Step::Wait(None),
-            None if candidates == 0 || only_stragglers => Step::Finish,
-            None if self.approval == ApprovalState::NotAsked && self.strategy.needs_approval(self.stage) => {
-                Step::AskApproval
-            }
-            None => Step::Release(self.strategy.next_stage(self.batch_size, status.released, candidates)),
+            Some(Phase::Soaking(until)) => return Step::Wait(Some(until)),
+            Some(_) => return Step::Wait(None),
+            None => {}
         }
+        let early = self.departed_untested(now);
+        let has_nobody = !early.is_empty() && early.len() as u64 == status.released;
+        if let Some(uid) =
+            early.first().filter(|_| self.is_exodus(early.len() as u64) || has_nobody && candidates == 0)
+        {
+            return stop((*uid, FaultKind::Left));
+        }
+        // Agents that replace departed ones are new candidates after every soak, but no growth of the fleet.
+        let joined = candidates.saturating_sub(self.departed());
+        if candidates == 0 || (gates.soaks && self.drained && !has_nobody && joined * 10 <= status.released) {
+            Step::Finish
+        } else if self.approval == ApprovalState::NotAsked && self.strategy.needs_approval(self.stage) {
+            Step::AskApproval
+        } else if has_nobody {
+            Step::Release(1)
+        } else if self.strategy.stages().is_empty() && joined <= self.batch_size {
+            Step::Release(candidates)
+        } else {
+            let fleet = self.fleet(candidates);
+            Step::Release(self.strategy.next_stage(self.batch_size, fleet, status.released, candidates))
+        }
+    }
+
+    /// Whether an agent of an earlier stage, to which the gates apply, has run the revision for the long soak.
+    fn is_tested(&self, now: UnixMillis) -> bool {
+        let has_passed = |one: &Released| !one.forgiven && one.fault(self.gates(), now).is_none();
+        self.released.values().any(|one| {
+            one.batch < self.stage
+                && one.was_healthy
+                && one.is_settled()
+                && has_passed(one)
+                && !one.departed_within(self.soaks.0)
+        })
+    }
+
+    /// The agents that said goodbye within their soak while the revision was untested, in a stable order.
+    pub fn departed_untested(&self, now: UnixMillis) -> Vec<InstanceUid> {
+        if !self.gates().soaks || self.is_tested(now) {
+            return Vec::new();
+        }
+        let mut early = self.matching(|one| one.departed_within(self.soaks.0));
+        early.sort_unstable();
+        early
+    }
+
+    /// Whether so many goodbyes are far more than among the other agents: the revision may shut agents down.
+    fn is_exodus(&self, departed: u64) -> bool {
+        let released = self.released.len() as u64;
+        let usual = self.others_departed as f64 / self.record.fleet.saturating_sub(released).max(1) as f64;
+        departed >= EXODUS && departed as f64 / released as f64 > 0.25 + 2.0 * usual
     }
 
     /// What the current stage waits for; `None` once it has passed.
@@ -264,9 +368,8 @@ impl Rollout {
         let gates = self.gates();
         let open = || self.released.values().filter(|one| !one.forgiven && one.fault(gates, now).is_none());
         let awaited = open().filter(|one| !one.is_settled() && !one.has_left(gates, now));
-        if let Some(due) =
-            awaited.map(Released::due).chain(open().filter_map(|one| one.recovers_by(now))).min()
-        {
+        let recovering = open().filter(|one| !one.departed).filter_map(|one| one.recovers_by(now));
+        if let Some(due) = awaited.map(Released::due).chain(recovering).min() {
             return Some(Phase::Applying(due));
         }
         match self.approval {
@@ -277,8 +380,7 @@ impl Rollout {
             _ => return None,
         }
         // Until a stage had an agent that the gates apply to, the revision is untested.
-        let is_tested = open().any(|one| one.batch < self.stage && one.was_healthy && one.is_settled());
-        let soak = if is_tested { self.soaks.1 } else { self.soaks.0 };
+        let soak = if self.is_tested(now) { self.soaks.1 } else { self.soaks.0 };
         let stage = open().filter(|one| one.batch == self.stage && one.is_settled());
         let until = stage.map(|one| one.stable_since.unwrap_or(now).after(soak)).max()?;
         if now < until {
@@ -286,7 +388,8 @@ impl Rollout {
         }
         // Only doubts from within the soak hold the stage: in a large fleet there is always a newer one.
         let is_doubtful = |one: &Released| match one.gone {
-            Some(gone) => gone <= until,
+            Some(gone) => gone <= until && !(one.departed && now >= one.due()),
+            None if one.degraded_since.is_some_and(|since| since <= until) => true,
             None => {
                 one.is_measured(gates)
                     && one.verdict == Verdict::Pending

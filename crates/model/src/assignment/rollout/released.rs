@@ -12,6 +12,8 @@ use crate::time::UnixMillis;
 const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
 /// How long an agent that reports no status may be unhealthy: it may be restarting to apply the revision.
 const RESTART_GRACE: Duration = Duration::from_secs(15);
+/// How long a component may be unhealthy: it may be starting.
+const COMPONENT_GRACE: Duration = Duration::from_secs(5);
 /// Restarts that are further apart than this do not add up to a loop.
 const RESTARTS_FORGOTTEN: Duration = Duration::from_secs(600);
 
@@ -56,6 +58,14 @@ pub(super) struct Released {
     pub(super) absence: Duration,
     /// Since when it is not connected.
     pub(super) gone: Option<UnixMillis>,
+    /// Whether it said goodbye before it went, as a pod does that is replaced.
+    pub(super) departed: bool,
+    /// Whether it reports the health of components.
+    pub(super) has_components: bool,
+    /// Since when a component is unhealthy that was not before.
+    pub(super) degraded_since: Option<UnixMillis>,
+    /// Whether its metrics were still collected when it was last looked at.
+    pub(super) has_metrics: bool,
     /// Whether this run of the server has seen it connected.
     pub(super) seen: bool,
     pub(super) applied_at: Option<UnixMillis>,
@@ -86,6 +96,10 @@ impl Released {
             patience: ANSWER_WITHIN,
             absence,
             gone: None,
+            departed: false,
+            has_components: false,
+            degraded_since: None,
+            has_metrics: false,
             seen: false,
             applied_at: None,
             stable_since: None,
@@ -104,16 +118,19 @@ impl Released {
             return self.failure.filter(|_| !self.forgiven);
         }
         let watched = gates.soaks && self.was_healthy;
-        let is_lost = watched && self.gone.is_some() && now >= self.due();
+        let is_lost = watched && self.gone.is_some() && !self.departed && now >= self.due();
         match self.standing {
             Standing::Failed => Some(FaultKind::Failed),
             Standing::Applied if self.was_healthy && self.healthy == Some(false) => {
                 self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
             }
+            Standing::Applied if watched && self.component_recovers_by().is_some_and(|due| now >= due) => {
+                Some(FaultKind::HealthLost)
+            }
             Standing::Applied if is_lost => Some(FaultKind::Disconnected),
             _ if watched && self.restarts >= RESTART_LOOP => Some(FaultKind::RestartLoop),
             Standing::Applied => {
-                let is_failing = self.is_measured(gates) && matches!(self.verdict, Verdict::Failing(_));
+                let is_failing = self.is_measured(gates) && matches!(self.verdict, Verdict::Failing(..));
                 is_failing.then_some(FaultKind::Telemetry)
             }
             _ if self.gone.is_some() => (is_lost && !gates.is_patient).then_some(FaultKind::Disconnected),
@@ -128,9 +145,21 @@ impl Released {
         may_be_restarting.then(|| self.unhealthy_since.unwrap_or(now).after(RESTART_GRACE))
     }
 
+    /// Until when a component may be unhealthy, if one is.
+    pub(super) fn component_recovers_by(&self) -> Option<UnixMillis> {
+        self.degraded_since.filter(|_| self.gone.is_none()).map(|since| since.after(COMPONENT_GRACE))
+    }
+
+    /// Whether it said goodbye before it had run the revision for `soak`, and so proves nothing.
+    pub(super) fn departed_within(&self, soak: Duration) -> bool {
+        let is_early = |gone| self.stable_since.is_none_or(|since| gone < since.after(soak));
+        self.departed && !self.forgiven && self.gone.is_some_and(is_early)
+    }
+
     /// Whether the telemetry gate applies to it.
-    pub(super) const fn is_measured(&self, gates: Gates) -> bool {
-        gates.soaks && gates.telemetry && self.was_healthy && self.baseline.is_some() && !self.forgiven
+    pub(super) fn is_measured(&self, gates: Gates) -> bool {
+        let had_metrics = self.baseline.is_some_and(|baseline| baseline.has_metrics());
+        gates.soaks && gates.telemetry && self.was_healthy && had_metrics && !self.forgiven
     }
 
     pub(super) const fn is_settled(&self) -> bool {
@@ -140,6 +169,8 @@ impl Released {
     /// When it is waited for no longer.
     pub(super) fn due(&self) -> UnixMillis {
         match self.gone {
+            // It may only be restarting.
+            Some(gone) if self.departed => gone.after(self.absence.min(DISCONNECT_GRACE)),
             // After a server restart, agents need their reconnect backoff.
             Some(gone) if self.is_settled() && self.seen && self.patience == ANSWER_WITHIN => {
                 gone.after(self.absence.min(DISCONNECT_GRACE))

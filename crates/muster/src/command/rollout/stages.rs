@@ -1,8 +1,8 @@
 //! A rollout's strategy and stage as text.
 
-use api::assignments::{AssignmentStatus, RolloutStrategy};
+use api::assignments::{AssignmentStatus, GateCoverage, RolloutStrategy};
 
-use crate::output::{counted, safe};
+use crate::output::{self, counted, safe};
 
 /// Stage sizes that a plan lists.
 const LISTED: usize = 12;
@@ -40,6 +40,38 @@ pub(in crate::command) fn plan(sizes: &[u64], how: &RolloutStrategy) -> String {
     let listed: Vec<_> = sizes.iter().take(LISTED).map(u64::to_string).collect();
     let more = if sizes.len() > LISTED { ", …" } else { "" };
     format!("\nAgents per stage: {}{more}\nStrategy: {}", listed.join(", "), strategy(how))
+}
+
+fn named(gates: &GateCoverage) -> [(&'static str, Option<u64>); 3] {
+    [("health", Some(gates.health)), ("component health", gates.components), ("telemetry", gates.telemetry)]
+}
+
+/// How many agents each gate covers, after a line break. Empty without agents, or for a server that does not say.
+pub(in crate::command) fn gates(gates: Option<&GateCoverage>, validation: &str) -> String {
+    let Some(gates) = gates.filter(|gates| gates.agents > 0) else { return String::new() };
+    let covered = named(gates).map(|(name, agents)| match agents {
+        None => format!("{name} off"),
+        Some(0) => format!("{name} NONE of {}", gates.agents),
+        Some(agents) => format!("{name} {agents} of {}", gates.agents),
+    });
+    let validated =
+        gates.validation.map(|agents| format!("; {} {validation}", counted(agents, "agent", "agents")));
+    format!("\nGates cover: {}{}", covered.join(", "), validated.unwrap_or_default())
+}
+
+/// Warns of each gate that is on and covers no agent.
+pub(in crate::command) fn warn_of_blind_gates(gates: &GateCoverage) {
+    let reasons = [
+        "no healthy agent reports its health",
+        "no healthy agent reports its components",
+        "lost data goes unnoticed; run Collectors under `muster supervisor`, or see `muster connections set --help` for \
+         --metrics-to-server, and keep service.telemetry.metrics on",
+    ];
+    for ((name, agents), reason) in named(gates).into_iter().zip(reasons) {
+        if agents == Some(0) && gates.agents > 0 {
+            output::warning(&format!("the {name} gate covers no agent: {reason}"));
+        }
+    }
 }
 
 /// What the current stage waits for, or what a rollback did.

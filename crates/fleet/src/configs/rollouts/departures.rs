@@ -1,0 +1,58 @@
+//! Agents that say goodbye while a rollout runs or is paused, as pods do that are replaced. They are no failures.
+
+use std::collections::HashMap;
+
+use model::{AssignmentState, UnixMillis};
+use opamp_proto::InstanceUid;
+use server_base::{clock, lock};
+
+use super::super::mirror::Departure;
+use super::super::{Configs, Plan};
+use super::Rollouts;
+use crate::opamp::LiveAgent;
+use crate::peers::Uid;
+
+/// Those of one assignment.
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    /// The released agents that have not come back, and when they left.
+    pub(super) released: HashMap<InstanceUid, UnixMillis>,
+    /// How many others have left since `started`.
+    pub(super) others: u64,
+    started: UnixMillis,
+}
+
+impl Configs {
+    /// An agent on this server said goodbye.
+    pub(crate) fn departed(&self, agent: &LiveAgent) {
+        for one in self.plan().assignments() {
+            if matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused)
+                && self.tracked(agent, one.slot).is_some_and(|it| it.desired.assignment() == Some(one.id))
+            {
+                lock(&self.relay.departures).push((one.id, Uid(agent.instance_uid()), clock::now()));
+            }
+        }
+    }
+}
+
+impl Rollouts {
+    pub(super) fn note_departures(&mut self, plan: &Plan, new: Vec<Departure>) {
+        self.departures.retain(|id, known| {
+            let Some(one) = plan.assignment(*id).filter(|one| one.target.is_some()) else { return false };
+            if known.started != one.rollout_started {
+                (known.started, known.others) = (one.rollout_started, 0);
+            }
+            true
+        });
+        for (id, Uid(uid), at) in new {
+            let Some(started) = plan.assignment(id).map(|one| one.rollout_started) else { continue };
+            let known =
+                self.departures.entry(id).or_insert_with(|| Departures { started, ..Default::default() });
+            if plan.grant(id, uid).is_some() || self.running.get(&id).is_some_and(|(_, it)| it.has(uid)) {
+                known.released.insert(uid, at);
+            } else {
+                known.others += 1;
+            }
+        }
+    }
+}
