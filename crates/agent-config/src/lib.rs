@@ -12,6 +12,7 @@ pub mod document;
 pub mod drift;
 pub mod files;
 pub mod graph;
+pub mod layers;
 mod merge;
 pub mod redact;
 pub mod restore;

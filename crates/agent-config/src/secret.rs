@@ -1,8 +1,10 @@
 //! Secret references in configurations. [`render`] replaces `${secret:NAME}` with the value for an offer, and
 //! [`Scrubber`] removes the values from whatever agents report back. Guessing at unknown secrets is [`crate::redact`].
+//! [`template`] does the same substitution for values that differ between agents.
 
 mod scalars;
 mod scrub;
+pub mod template;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +17,7 @@ use crate::files::MAX_BYTES;
 use crate::{ConfigFile, ConfigFiles, Format, Problem, document};
 
 pub use scrub::Scrubber;
+use template::{Hole, Reference, Syntax};
 
 /// How a reference starts.
 const PREFIX: &str = "${secret:";
@@ -56,16 +59,10 @@ pub fn render<'v>(
     files: &ConfigFiles,
     mut lookup: impl FnMut(&str) -> Option<&'v str>,
 ) -> Result<ConfigFiles, Problem> {
-    let mut renderer = Renderer { lookup: &mut lookup, budget: MAX_BYTES };
+    let mut renderer = Renderer { lookup: &mut lookup, budget: MAX_BYTES, holes: None };
     let mut rendered = files.clone().into_vec();
-    for file in rendered.iter_mut().filter(|file| file.body.contains(PREFIX)) {
-        file.body = renderer.file(file).map_err(|(offset, message)| {
-            let before = &file.body[..offset];
-            let number = |count: usize| u32::try_from(count + 1).unwrap_or(u32::MAX);
-            let line = number(before.matches('\n').count());
-            let column = number(before.chars().rev().take_while(|c| *c != '\n').count());
-            Problem { file: file.name.clone(), line, column, severity: Severity::Error, message }
-        })?;
+    for file in &mut rendered {
+        file.body = renderer.located(file)?;
     }
     ConfigFiles::try_new(rendered).map_err(|error| Problem::from(&error))
 }
@@ -77,9 +74,36 @@ struct Renderer<'l, 'v> {
     lookup: &'l mut dyn FnMut(&str) -> Option<&'v str>,
     /// How many more bytes of values may be inserted.
     budget: usize,
+    /// Set while a template is made: references, variables included, are then listed here and marked in the text.
+    holes: Option<Vec<Hole>>,
+}
+
+fn invalid_reference() -> String {
+    format!("invalid secret reference: write ${{secret:NAME}}, where {NAME_RULE}")
 }
 
 impl Renderer<'_, '_> {
+    /// The offsets in `text` at which a reference may start.
+    fn starts<'t>(&self, text: &'t str) -> impl Iterator<Item = usize> + use<'t> {
+        let with_variables = self.holes.is_some();
+        let is_start =
+            move |rest: &str| rest.starts_with(PREFIX) || (with_variables && Reference::starts(rest));
+        text.match_indices("${").map(|(at, _)| at).filter(move |at| is_start(&text[*at..]))
+    }
+
+    fn located(&mut self, file: &ConfigFile) -> Result<String, Problem> {
+        if self.starts(&file.body).next().is_none() {
+            return Ok(file.body.clone());
+        }
+        self.file(file).map_err(|(offset, message)| {
+            let before = &file.body[..offset];
+            let number = |count: usize| u32::try_from(count + 1).unwrap_or(u32::MAX);
+            let line = number(before.matches('\n').count());
+            let column = number(before.chars().rev().take_while(|c| *c != '\n').count());
+            Problem { file: file.name.clone(), line, column, severity: Severity::Error, message }
+        })
+    }
+
     fn file(&mut self, file: &ConfigFile) -> Result<String, Located> {
         let (body, format) = (file.body.as_str(), file.format());
         // The supervisor parses every file as YAML, whatever its content type.
@@ -88,29 +112,34 @@ impl Renderer<'_, '_> {
         let is_collector = root.as_deref().is_some_and(has_collector_section);
         if format == Format::Other && !is_collector {
             let is_whole = leading_reference(body).is_some_and(|(_, length)| length == body.trim_end().len());
-            return self
-                .fill(body, |value| (is_whole || !value.contains(['\n', '\r'])).then(|| value.into()));
+            let encode = |value: &str| (is_whole || !value.contains(['\n', '\r'])).then(|| value.into());
+            return self.fill(body, Syntax::Text, encode);
         }
-        if let Some(key) = root.as_deref().and_then(key_with_reference) {
-            let message = "a secret reference cannot be part of a key; use it in a value";
-            return Err((body.find(key).unwrap_or(0), message.to_owned()));
+        let has_reference = |key: &str| self.starts(key).next().is_some();
+        if let Some(key) = root.as_deref().and_then(|root| find_key(root, &has_reference)) {
+            let message = format!("{} cannot be part of a key; use it in a value", noun(key));
+            return Err((body.find(key).unwrap_or(0), message));
         }
+        let syntax = if is_collector { Syntax::Collector } else { Syntax::Structured };
         // The Collector expands `${…}` in every string and reads `$$` as `$`.
         let literal = |value: &str| if is_collector { value.replace('$', "$$") } else { value.to_owned() };
         if format == Format::Json {
-            return self.fill(body, |value| Some(scalars::escape(&literal(value))));
+            return self.fill(body, syntax, |value| Some(scalars::escape(&literal(value))));
         }
+        let first = self.starts(body).next().unwrap_or(0);
         let unsupported = || {
-            let message =
-                "cannot insert a secret into this YAML; put the reference in a double-quoted string";
-            (body.find(PREFIX).unwrap_or(0), message.to_owned())
+            let what = if body[first..].starts_with(PREFIX) { "secret" } else { "variable" };
+            (
+                first,
+                format!("cannot insert a {what} into this YAML; put the reference in a double-quoted string"),
+            )
         };
         let mut all = scalars::parse(body).ok_or_else(unsupported)?;
         for scalar in &mut all {
-            let filled = self.fill(&scalar.text, |value| Some(literal(value))).map_err(|(at, message)| {
-                let index = scalar.text[..at].matches(PREFIX).count();
-                let source = body[scalar.span.start..].match_indices(PREFIX).nth(index);
-                (scalar.span.start + source.map_or(0, |(at, _)| at), message)
+            let filled = self.fill(&scalar.text, syntax, |value| Some(literal(value)));
+            let filled = filled.map_err(|(at, message)| {
+                let index = self.starts(&scalar.text[..at]).count();
+                (scalar.span.start + self.starts(&body[scalar.span.start..]).nth(index).unwrap_or(0), message)
             })?;
             scalar.set(filled);
         }
@@ -118,19 +147,32 @@ impl Renderer<'_, '_> {
     }
 
     /// Replaces the references in `text`. `encode` returns `None` for a value whose line breaks it cannot represent.
-    fn fill(&mut self, text: &str, encode: impl Fn(&str) -> Option<String>) -> Result<String, Located> {
+    fn fill(
+        &mut self,
+        text: &str,
+        syntax: Syntax,
+        encode: impl Fn(&str) -> Option<String>,
+    ) -> Result<String, Located> {
         let (mut out, mut done) = (String::new(), 0);
-        for (at, _) in text.match_indices(PREFIX) {
-            let before = &text[done..at];
+        for at in self.starts(text) {
+            // A variable in a secret's name is part of that reference.
+            let Some(before) = text.get(done..at) else { continue };
             if before.bytes().rev().take_while(|byte| *byte == b'$').count() % 2 == 1 {
                 continue;
             }
-            let (name, length) = leading_reference(&text[at..]).ok_or_else(|| {
-                (at, format!("invalid secret reference: write ${{secret:NAME}}, where {NAME_RULE}"))
-            })?;
+            let (reference, length) = Reference::parse(&text[at..]).map_err(|message| (at, message))?;
             if before.rsplit_once("${").is_some_and(|(_, open)| !open.contains(['}', '"', '\n'])) {
-                return Err((at, "a secret reference cannot be nested in another ${…}; move it out".into()));
+                let what = noun(&text[at..at + length]);
+                return Err((at, format!("{what} cannot be nested in another ${{…}}; move it out")));
             }
+            if let Some(holes) = &mut self.holes {
+                holes.push(Hole { reference, syntax, is_whole: false });
+                out.push_str(before);
+                out.push(template::MARK);
+                done = at + length;
+                continue;
+            }
+            let Reference::Secret(name) = &reference else { return Err((at, invalid_reference())) };
             let value = (self.lookup)(name).ok_or_else(|| {
                 (at, format!("secret {name:?} not found; set it with `muster configs secrets set {name}`"))
             })?;
@@ -149,7 +191,7 @@ impl Renderer<'_, '_> {
 
 /// Whether a file configures a Collector, possibly as an overlay. Other agents use some of the same top-level keys:
 /// `processors` is a list for Beats, and `service` holds other settings for Fluent Bit.
-fn has_collector_section(root: &Node) -> bool {
+pub(crate) fn has_collector_section(root: &Node) -> bool {
     root.entries().iter().any(|entry| {
         let (section, path) = entry.key.split_once("::").unwrap_or((&entry.key, ""));
         let mut keys = entry.value.entries().iter().filter_map(|inner| inner.key.split("::").next());
@@ -163,13 +205,17 @@ fn has_collector_section(root: &Node) -> bool {
     })
 }
 
-fn key_with_reference(node: &Node) -> Option<&str> {
+fn noun(reference: &str) -> &'static str {
+    if reference.contains(PREFIX) { "a secret reference" } else { "a variable" }
+}
+
+fn find_key<'n>(node: &'n Node, test: &dyn Fn(&str) -> bool) -> Option<&'n str> {
     match &node.value {
         Value::Scalar(_) => None,
-        Value::List(items) => items.iter().find_map(|item| key_with_reference(item)),
-        Value::Map(entries) => entries.iter().find_map(|entry| match entry.key.contains(PREFIX) {
+        Value::List(items) => items.iter().find_map(|item| find_key(item, test)),
+        Value::Map(entries) => entries.iter().find_map(|entry| match test(&entry.key) {
             true => Some(entry.key.as_str()),
-            false => key_with_reference(&entry.value),
+            false => find_key(&entry.value, test),
         }),
     }
 }

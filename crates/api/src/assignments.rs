@@ -110,6 +110,10 @@ pub struct AssignmentStatus {
     #[serde(default)]
     #[schema(value_type = states::AssignmentKind, required)]
     pub kind: String,
+    /// Whether the configuration is added to what its agents otherwise get.
+    #[serde(default)]
+    #[schema(required)]
+    pub layer: bool,
     /// For a package, the version of `revision`.
     #[serde(default)]
     #[schema(required)]

@@ -16,9 +16,23 @@ pub struct Impact {
     /// Collectors that would stop collecting. `detail` is the reason.
     #[schema(required)]
     pub stopped_collectors: ImpactList,
-    /// Agents that would be offered nothing, because the configuration is not for their kind. `detail` is the reason.
+    /// Agents that would be offered nothing, because the configuration is not for their kind or they lack one of its
+    /// values. `detail` is the reason.
     #[schema(required)]
     pub withheld: ImpactList,
+    /// Settings that the configuration and another layer, or the base, set differently.
+    #[schema(required)]
+    pub conflicts: Vec<LayerConflict>,
+}
+
+/// A setting or file that one part of a configuration overrides in another.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LayerConflict {
+    /// Its path, and which configuration overrides which.
+    pub detail: String,
+    /// How many agents get both.
+    pub agents: u64,
 }
 
 /// The effects of one kind.

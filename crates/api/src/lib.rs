@@ -22,6 +22,7 @@ pub mod impact;
 pub mod ingress;
 pub mod jobs;
 pub mod labels;
+pub mod layers;
 pub mod mesh;
 pub mod overview;
 pub mod packages;

@@ -89,5 +89,6 @@ publish! {
     TrustOrigin = model::trust::Origin::ALL,
     TrustState = model::trust::Approval::ALL,
     UpgradeState = states::UpgradeState::ALL,
+    VariableSource = states::VariableSource::ALL,
     VolumeState = states::VolumeState::ALL,
 }

@@ -50,7 +50,7 @@ impl RolloutStrategy {
 #[serde(deny_unknown_fields)]
 #[schema(as = NewAssignment)]
 pub struct StagedAssignment {
-    /// A configuration's name, `package/NAME` or `connection/NAME`.
+    /// A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`.
     pub config: String,
     /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,7 +107,7 @@ pub struct StagedRevision {
 #[serde(deny_unknown_fields)]
 #[schema(as = PreviewRequest)]
 pub struct StagedPreview {
-    /// A configuration's name, `package/NAME` or `connection/NAME`.
+    /// A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`.
     pub config: String,
     /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -9,6 +9,7 @@ use crate::assignments::{
     Reason, SetRevision, StagedPreview,
 };
 use crate::impact::{Impact, ImpactPreview};
+use crate::layers::RenderedConfig;
 
 fn path(id: &str) -> String {
     format!("/assignments/{}", path_part(id))
@@ -126,6 +127,11 @@ impl Client {
     /// `POST /assignments/preview`, with what the rollout would delete or stop.
     pub async fn impact_preview(&self, request: &StagedPreview) -> Result<ImpactPreview, ClientError> {
         self.send(Method::POST, "/assignments/preview", Some(request)).await
+    }
+
+    /// `GET /agents/{uid}/config/rendered`.
+    pub async fn rendered_config(&self, uid: &str) -> Result<RenderedConfig, ClientError> {
+        self.get(&format!("/agents/{}/config/rendered", path_part(uid))).await
     }
 
     /// `GET /assignments/{id}/clear-preview`.

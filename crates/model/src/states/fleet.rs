@@ -19,6 +19,14 @@ states! {
         Base64 = "base64",
     }
 
+    /// Where an agent's value of a variable comes from.
+    pub enum VariableSource {
+        File = "file",
+        Label = "label",
+        Attribute = "attribute",
+        Default = "default",
+    }
+
     /// Which way an OpAMP message went.
     pub enum MessageDirection {
         FromAgent = "from agent",

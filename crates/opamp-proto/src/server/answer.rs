@@ -32,14 +32,14 @@ const FIXED: usize = 1 + 18 + 11 + 11 + 20 + 11;
 impl Answer {
     /// The encoded ServerToAgent, behind the header of a WebSocket message if `framed` (WS-8).
     pub fn encode(&self, framed: bool) -> Bytes {
-        let config = self.config.as_ref().map(|config| config.encoded());
-        let mut out = BytesMut::with_capacity(FIXED + config.map_or(0, |config| config.len()));
+        let config = self.config.as_ref().map(|config| config.encode());
+        let mut out = BytesMut::with_capacity(FIXED + config.as_ref().map_or(0, Bytes::len));
         if framed {
             out.put_u8(0);
         }
         field(1, self.uid.as_bytes(), &mut out);
         if let Some(config) = config {
-            field(3, config, &mut out);
+            field(3, &config, &mut out);
         }
         if self.full_state {
             number(6, ServerToAgentFlags::ReportFullState as u64, &mut out);

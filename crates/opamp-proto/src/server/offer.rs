@@ -11,6 +11,7 @@
 //!
 //! How often an offer was sent outlives the connection: see [`CarriedOffer`].
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +39,26 @@ pub const MEMORY: Duration = Duration::from_secs(3600);
 pub struct ConfigOffer {
     encoded: Bytes,
     hash: Bytes,
+    deferred: Option<Deferred>,
 }
+
+/// Makes the files of an offer when it is sent.
+struct Deferred(Box<dyn Fn() -> wire::AgentConfigMap + Send + Sync + UnwindSafe + RefUnwindSafe>);
+
+impl std::fmt::Debug for Deferred {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Deferred")
+    }
+}
+
+/// The offer's hash stands for the files.
+impl PartialEq for Deferred {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Deferred {}
 
 impl ConfigOffer {
     /// An offer of these files; its hash covers their names, types and content (CFG-21).
@@ -51,7 +71,24 @@ impl ConfigOffer {
     /// that contain secrets: a plain one lets whoever sees it test guesses.
     pub fn with_hash(config: wire::AgentConfigMap, hash: Bytes) -> Arc<Self> {
         let message = wire::AgentRemoteConfig { config: Some(config), config_hash: hash.clone() };
-        Arc::new(Self { encoded: message.encode_to_vec().into(), hash })
+        Arc::new(Self { encoded: message.encode_to_vec().into(), hash, deferred: None })
+    }
+
+    /// An offer that calls `render` each time it is sent and keeps no copy, for files that differ between agents.
+    /// `render` must always return the same files, and `hash` must change whenever they do.
+    pub fn deferred(
+        hash: Bytes,
+        render: impl Fn() -> wire::AgentConfigMap + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self { encoded: Bytes::new(), hash, deferred: Some(Deferred(Box::new(render))) })
+    }
+
+    /// The encoded AgentRemoteConfig of any offer.
+    pub fn encode(&self) -> Bytes {
+        let Some(Deferred(render)) = &self.deferred else { return self.encoded.clone() };
+        wire::AgentRemoteConfig { config: Some(render()), config_hash: self.hash.clone() }
+            .encode_to_vec()
+            .into()
     }
 
     /// The `config_hash`.
@@ -59,7 +96,7 @@ impl ConfigOffer {
         &self.hash
     }
 
-    /// The encoded AgentRemoteConfig.
+    /// The encoded AgentRemoteConfig; empty for a [deferred](Self::deferred) offer, see [`Self::encode`].
     pub const fn encoded(&self) -> &Bytes {
         &self.encoded
     }
