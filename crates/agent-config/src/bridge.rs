@@ -2,6 +2,8 @@
 //! by `NAMESPACE/NAME`, and it deletes every managed resource that an offer lacks. A revision is therefore a [`Change`]
 //! to what the Bridge reports: it sets the resources that it names, and deletes those whose file is `$patch: delete`.
 
+pub mod resource;
+pub mod standalone;
 #[cfg(test)]
 mod tests;
 
@@ -74,13 +76,13 @@ impl Contents {
         let mut contents = Self::default();
         for file in files {
             let (name, root) = (file.name.clone(), parse(file.body.as_bytes()));
-            let is_deletion = text(root.as_deref(), &["$patch"]) == Some("delete");
+            let is_deletion = root.as_deref().is_some_and(resource::is_deletion);
             let is_collector = root.as_deref().is_some_and(has_sections);
             let expanded = crate::document::merge(root.clone());
             contents.is_collector |= is_collector;
             contents.has_pipelines |=
                 expanded.as_deref().and_then(pipelines).is_some_and(|all| !all.is_empty());
-            contents.needs_bridge |= text(root.as_deref(), &["kind"]) == Some("OpenTelemetryCollector");
+            contents.needs_bridge |= root.as_deref().is_some_and(resource::is_resource);
             if is_collector || !is_resource_key(&name) {
                 contents.plain_file.get_or_insert(name);
             } else if is_deletion {
@@ -115,13 +117,14 @@ pub fn listed(health: ComponentHealth) -> BTreeSet<String> {
 
 /// The reported files that a Bridge could delete. Only a resource that is known to be read-only is left out.
 fn managed(reported: &Files) -> impl Iterator<Item = (&String, &AgentConfigFile)> {
-    reported.iter().filter(|(name, file)| {
-        let is_reporting = || {
-            text(parse(&file.body).as_deref(), &["metadata", "labels", REPORTING_LABEL])
-                .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-        };
-        is_resource_key(name) && !is_reporting()
-    })
+    reported
+        .iter()
+        .filter(|(name, file)| is_resource_key(name) && !is_reporting(parse(&file.body).as_deref()))
+}
+
+fn is_reporting(root: Option<&Node>) -> bool {
+    text(root, &["metadata", "labels", REPORTING_LABEL])
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// What an operator asked a Bridge to do.
@@ -151,15 +154,8 @@ impl Change {
 
     /// The reported resources that the change overwrites or deletes, in a form that can be offered again.
     pub fn replaced(&self, reported: &Files) -> Files {
-        let restorable = |file: &AgentConfigFile| {
-            let root = yaml::remove(&parse(&file.body)?, &["status"]);
-            let root = SERVER_METADATA.iter().fold(root, |root, key| yaml::remove(&root, &["metadata", key]));
-            Some(AgentConfigFile { body: yaml::print(&root).ok()?.into(), ..file.clone() })
-        };
         let replaced = managed(reported).filter(|(name, _)| self.names(name));
-        replaced
-            .map(|(name, file)| (name.clone(), restorable(file).unwrap_or_else(|| file.clone())))
-            .collect()
+        replaced.map(|(name, file)| (name.clone(), resource::stripped(file, &[]))).collect()
     }
 
     fn names(&self, name: &str) -> bool {

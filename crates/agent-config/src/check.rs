@@ -6,9 +6,12 @@ use model::document::yaml::Budget;
 
 pub use model::document::Severity;
 
+use super::bridge::resource;
 use super::files::{ConfigFile, ConfigFiles, Format, InvalidFiles};
 use super::merge::{Overwrite, merge};
 use super::{collector, document};
+
+pub(crate) mod typos;
 
 /// More problems than these are not told.
 pub const MAX_PROBLEMS: usize = 200;
@@ -40,8 +43,10 @@ impl From<&InvalidFiles> for Problem {
 pub fn check(files: &ConfigFiles) -> Vec<Problem> {
     let files: Vec<_> = files.in_merge_order().collect();
     let mut found: Vec<(Place, Severity, String)> = Vec::new();
-    let (mut roots, mut budget) = (Vec::new(), Budget::default());
+    let (mut roots, mut remarks, mut budget) = (Vec::new(), Vec::new(), Budget::default());
+    let warning = |(place, message)| (place, Severity::Warning, message);
     for (number, file) in files.iter().enumerate() {
+        found.extend(typos::references(&files, number).into_iter().map(warning));
         match read(file, number, &mut budget) {
             Ok(document) => {
                 if let Some(place) = document.second {
@@ -51,7 +56,13 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
                 if let Some((place, message)) = no_map(file, number, document.root.as_deref()) {
                     found.push((place, Severity::Warning, message.to_owned()));
                 }
-                roots.extend(document.root);
+                match document.root {
+                    // Each resource is a Collector of its own.
+                    Some(root) if resource::is_resource(&root) => {
+                        remarks.extend(resource::remarks(&file.name, &root))
+                    }
+                    root => roots.extend(root),
+                }
             }
             Err(ParseError { place, reason }) => {
                 found.push((place, Severity::Error, syntax_hint(file, place).map_or(reason, str::to_owned)))
@@ -65,10 +76,14 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
         if root.as_deref().is_some_and(collector::has_sections) {
             found.extend(overwrites.iter().map(|it| (it.winner, Severity::Warning, overwritten(&files, it))));
         }
-        for remark in root.iter().flat_map(|root| collector::remarks(root)) {
-            let severity = if remark.is_error { Severity::Error } else { Severity::Warning };
-            found.push((remark.place, severity, remark.message));
+        match root {
+            Some(root) if collector::is_collector(&root) => remarks.extend(collector::remarks(&root, false)),
+            root => found.extend(root.iter().flat_map(|root| typos::sections(root)).map(warning)),
         }
+    }
+    for remark in remarks {
+        let severity = if remark.is_error { Severity::Error } else { Severity::Warning };
+        found.push((remark.place, severity, remark.message));
     }
     // Warnings must not push an error off the list.
     found.sort_by_key(|(place, severity, _)| (*severity == Severity::Warning, *place));
@@ -128,7 +143,9 @@ fn no_map(file: &ConfigFile, number: usize, root: Option<&Node>) -> Option<(Plac
 }
 
 fn read(file: &ConfigFile, number: usize, budget: &mut Budget) -> Result<document::Document, ParseError> {
-    document::read(file.format(), &file.body, u16::try_from(number).unwrap_or(u16::MAX), budget)
+    let is_untyped_resource = file.format() == Format::Other && resource::looks_like_one(file);
+    let format = if is_untyped_resource { Format::Yaml } else { file.format() };
+    document::read(format, &file.body, u16::try_from(number).unwrap_or(u16::MAX), budget)
 }
 
 fn problem(files: &[&ConfigFile], (place, severity, message): (Place, Severity, String)) -> Problem {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use model::document::tree::{Entry, Node, Place, Value};
 pub use model::states::Area;
 
+use crate::check::typos::misspelling;
+
 /// Something to say about a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remark {
@@ -65,10 +67,11 @@ pub(super) fn is_template(text: &str) -> bool {
     text.contains("${")
 }
 
-/// What a Collector, or its operator, would have to say about this configuration.
-pub fn remarks(root: &Node) -> Vec<Remark> {
+/// What a Collector, or its operator, would have to say about this configuration. `is_whole`: the agent has no
+/// local files that could complete it.
+pub fn remarks(root: &Node, is_whole: bool) -> Vec<Remark> {
     let Some(pipelines) = pipelines(root) else { return Vec::new() };
-    let mut review = Review { root, used: BTreeMap::new(), remarks: Vec::new() };
+    let mut review = Review { root, is_whole, used: BTreeMap::new(), remarks: Vec::new() };
     review.top_level();
     for pipeline in pipelines {
         review.pipeline(pipeline);
@@ -80,6 +83,7 @@ pub fn remarks(root: &Node) -> Vec<Remark> {
 
 struct Review<'a> {
     root: &'a Node,
+    is_whole: bool,
     /// Where ids are used: in pipelines by the list's name, extensions by theirs.
     used: BTreeMap<&'static str, BTreeSet<&'a str>>,
     remarks: Vec<Remark>,
@@ -94,9 +98,18 @@ impl<'a> Review<'a> {
         self.remarks.push(Remark { place, is_error: false, message });
     }
 
+    /// Something is missing that the agent's local files could supply.
+    fn missing(&mut self, place: Place, message: String) {
+        self.remarks.push(Remark { place, is_error: self.is_whole, message });
+    }
+
     fn top_level(&mut self) {
+        let sections: Vec<_> = Area::COMPONENTS.iter().filter_map(|area| area.section()).collect();
         for entry in self.root.entries().iter().filter(|entry| !is_section(&entry.key)) {
-            self.warning(entry.place, format!("unknown Collector section {}", name(&entry.key)));
+            let hint = misspelling(&entry.key, &sections).map(|word| format!("; did you mean {word}?"));
+            let message =
+                format!("unknown Collector section {}{}", name(&entry.key), hint.unwrap_or_default());
+            self.warning(entry.place, message);
         }
     }
 
@@ -107,13 +120,21 @@ impl<'a> Review<'a> {
             let message = format!("{title} has an unknown signal; use traces, metrics, logs or profiles");
             self.warning(pipeline.place, message);
         }
+        for entry in pipeline.value.entries() {
+            if let Some(word) = misspelling(&entry.key, &["receivers", "processors", "exporters"]) {
+                self.warning(
+                    entry.place,
+                    format!("unknown key {} in {title}; did you mean {word}?", name(&entry.key)),
+                );
+            }
+        }
         for area in [Area::Receiver, Area::Processor, Area::Exporter] {
             let section = area.section().unwrap_or_default();
             let list = pipeline.value.get(section);
             let is_empty = list.is_none_or(|list| list.is_nothing());
             if is_empty && area != Area::Processor && !pipeline.value.text().is_some_and(is_template) {
                 // An absent list can come from the agent's local files; an empty one replaces theirs.
-                if list.is_none() && matches!(pipeline.value.value, Value::Map(_)) {
+                if list.is_none() && !self.is_whole && matches!(pipeline.value.value, Value::Map(_)) {
                     let message =
                         format!("{title} has no {section}; the agent's local files must supply them");
                     self.warning(pipeline.place, message);
@@ -134,8 +155,7 @@ impl<'a> Review<'a> {
                 self.warning(place, format!("{title} lists {} twice", name(id)));
             }
             if !self.is_defined(area, id) {
-                // A warning: a supervisor may merge this with files of its own that define it.
-                self.warning(place, format!("{title} uses the {area} {}, which is not defined", name(id)));
+                self.missing(place, format!("{title} uses the {area} {}, which is not defined", name(id)));
             }
         }
         self.used.entry(section).or_default().extend(here);
@@ -161,7 +181,7 @@ impl<'a> Review<'a> {
         for (id, place) in ids(list) {
             // A supervisor adds some of its own, so that this one may be right.
             if !self.is_defined(Area::Extension, id) {
-                self.warning(place, format!("the extension {} is not defined", name(id)));
+                self.missing(place, format!("the extension {} is not defined", name(id)));
             }
             self.used.entry("extensions").or_default().insert(id);
         }

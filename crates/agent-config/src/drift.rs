@@ -209,10 +209,18 @@ impl<'a> Comparison<'a, '_> {
             self.path.push(&entry.key);
             match runs.get(entry.key.as_str()) {
                 Some(found) => self.nodes(&entry.value, &found.value),
+                None if self.is_omitted(&entry.value) => {}
                 None => self.found(&entry.value, None),
             }
             self.path.pop();
         }
+    }
+
+    /// Whether a Bridge leaves this value out of a resource: Go omits empty fields, but not the keys of a component.
+    fn is_omitted(&self, offered: &Node) -> bool {
+        let is_component = matches!(self.path[..], [_, _, "config", section, _, ..] if section != "service");
+        let is_empty = offered.is_nothing() || matches!(offered.text(), Some("" | "false" | "0"));
+        self.has_defaults && is_empty && !is_component
     }
 
     fn found(&mut self, offered: &Node, effective: Option<&Node>) {

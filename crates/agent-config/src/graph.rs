@@ -1,6 +1,6 @@
 //! A Collector's pipelines as a graph, and what one configuration changes in it compared with another.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use model::document::tree::{Entry, Node, index};
@@ -8,6 +8,7 @@ use model::document::yaml::Budget;
 pub use model::states::ChangeKind as Mark;
 use opamp_proto::wire::AgentConfigMap;
 
+use crate::bridge::resource;
 use crate::collector::{self, Area};
 use crate::{ConfigFiles, document, drift};
 
@@ -32,6 +33,8 @@ pub struct Component {
 pub struct Pipeline {
     /// Such as `traces/backend`.
     pub name: String,
+    /// The Kubernetes resource that has it, as `NAMESPACE/NAME`.
+    pub resource: Option<String>,
     /// What the revision does to it.
     pub mark: Option<Mark>,
     /// Its receivers, processors and exporters.
@@ -40,6 +43,10 @@ pub struct Pipeline {
 
 /// The graph of a revision, marked with its changes if `before` is given.
 pub fn of_revision(files: &ConfigFiles, before: Option<&ConfigFiles>) -> Vec<Pipeline> {
+    let resources = resource::of_revision(files);
+    if !resources.is_empty() {
+        return of_resources(&resources, before.map(resource::of_revision).as_ref().unwrap_or(&resources));
+    }
     let tree = |files: &ConfigFiles| {
         let mut budget = Budget::default();
         document::merge(files.in_merge_order().filter_map(|file| drift::read_offered(file, &mut budget)?))
@@ -54,12 +61,27 @@ pub fn of_revision(files: &ConfigFiles, before: Option<&ConfigFiles>) -> Vec<Pip
 
 /// The graph of an agent's effective configuration.
 pub fn of_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
+    let resources = resource::of_effective(&config.config_map);
+    if !resources.is_empty() {
+        return of_resources(&resources, &resources);
+    }
     let mut budget = Budget::default();
     let files = config.config_map.iter().filter(|(name, _)| *name != "raw" || config.config_map.len() == 1);
     let root =
         document::merge(files.filter_map(|(name, file)| drift::read_effective(name, file, &mut budget)?));
     let side = Side::of(root.as_deref());
     graph(&side, &side)
+}
+
+/// The graphs of a Bridge's resources. One that a revision no longer names is kept, and so is not drawn as removed.
+fn of_resources(new: &BTreeMap<&str, Arc<Node>>, old: &BTreeMap<&str, Arc<Node>>) -> Vec<Pipeline> {
+    let one = |name: &&str| {
+        let [now, before] = [new, old].map(|side| resource::config(side.get(name)?));
+        let resource = Some(name.chars().take(MAX_NAME).collect::<String>());
+        let pipelines = graph(&Side::of(now.as_deref()), &Side::of(before.as_deref()));
+        pipelines.into_iter().map(move |pipeline| Pipeline { resource: resource.clone(), ..pipeline })
+    };
+    new.keys().flat_map(one).take(MAX_ITEMS).collect()
 }
 
 /// One configuration.
@@ -111,7 +133,7 @@ fn graph(new: &Side<'_>, old: &Side<'_>) -> Vec<Pipeline> {
             [_, None] => Some(Mark::Added),
             _ => (reordered || lists.iter().flatten().any(|one| one.mark.is_some())).then_some(Mark::Changed),
         };
-        Pipeline { name: entry.key.trim().chars().take(MAX_NAME).collect(), mark, lists }
+        Pipeline { name: entry.key.trim().chars().take(MAX_NAME).collect(), resource: None, mark, lists }
     };
     new.pipelines.iter().chain(removed).take(MAX_ITEMS).map(pipeline).collect()
 }

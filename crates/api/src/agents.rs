@@ -8,6 +8,35 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::states;
 
+/// Body of `POST /agents/forget`. Connected agents are never forgotten.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ForgetAgents {
+    /// Agents by instance_uid. Conflicts with `selector`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agents: Option<Vec<String>>,
+    /// Agent selector; empty matches every agent. Conflicts with `agents`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// Only agents that have been disconnected for at least this many seconds.
+    #[serde(default)]
+    pub disconnected_seconds: u64,
+    /// Only count the agents.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// Response of `POST /agents/forget`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ForgottenAgents {
+    /// The instance_uids of the agents that were forgotten, or would be.
+    pub forgotten: Vec<String>,
+    /// Matching agents that stay, because they are connected or disconnected too recently.
+    pub kept: u64,
+}
+
 /// Query of `GET /agents/attribute-keys`. Every field is optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -1,5 +1,7 @@
 //! /api/v1/tokens: enrolment tokens. A token's text exists only in the answer that made it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -57,4 +59,52 @@ impl std::fmt::Debug for CreatedToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("CreatedToken").field("item", &self.item).finish_non_exhaustive()
     }
+}
+
+/// Body of `POST /tokens`, with what the token gives to its agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = NewToken)]
+#[non_exhaustive]
+pub struct NewAgentToken {
+    /// 1 to 100 characters.
+    pub label: String,
+    /// Seconds until it stops enrolling new agents. Omitted or `null`: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_in_seconds: Option<u64>,
+    /// Labels that each agent gets when it enrols.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub agent_labels: BTreeMap<String, String>,
+    /// Seconds after which a disconnected agent is forgotten. Omitted or `null`: the server's `--agent-expiry`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_expiry_seconds: Option<u64>,
+}
+
+/// An enrolment token with what it gives to its agents.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AgentToken {
+    /// The token's metadata.
+    #[serde(flatten)]
+    pub token: Token,
+    /// Labels that each agent gets when it enrols.
+    #[serde(default)]
+    pub agent_labels: BTreeMap<String, String>,
+    /// Seconds after which a disconnected agent is forgotten. `null`: the server's `--agent-expiry`.
+    #[serde(default)]
+    pub agent_expiry_seconds: Option<u64>,
+}
+
+impl From<Token> for AgentToken {
+    fn from(token: Token) -> Self {
+        Self { token, agent_labels: BTreeMap::new(), agent_expiry_seconds: None }
+    }
+}
+
+/// Response of `GET /tokens`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = TokenList)]
+pub struct AgentTokenList {
+    /// Every token, newest first.
+    pub items: Vec<AgentToken>,
 }

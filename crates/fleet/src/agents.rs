@@ -18,7 +18,7 @@ use std::time::Duration;
 use api::agents::{AgentSummary, Drift, Offered};
 use api::overview::ConfigCounts;
 use bytes::Bytes;
-use model::{ConfigState, RevisionId};
+use model::{ConfigState, RevisionId, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use store::{AgentQuery, AuditEntry, Forgotten, Store, StoreError};
@@ -26,9 +26,8 @@ use store::{AgentQuery, AuditEntry, Forgotten, Store, StoreError};
 pub(crate) use messages::messages;
 
 use crate::configs::Configs;
-use crate::opamp::{Census, Endpoint, scrub};
+use crate::opamp::{Endpoint, scrub};
 use crate::peers::route;
-use server_base::events::Hub;
 
 /// How long the end of a session may take to be written: the database may take no writes.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
@@ -38,21 +37,13 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) struct Fleet {
     store: Store,
     server: Server<Endpoint>,
-    census: Arc<Census>,
-    hub: Arc<Hub>,
     configs: Arc<Configs>,
 }
 
 impl Fleet {
     /// The fleet of this store and these live agents.
-    pub(crate) const fn new(
-        store: Store,
-        server: Server<Endpoint>,
-        census: Arc<Census>,
-        hub: Arc<Hub>,
-        configs: Arc<Configs>,
-    ) -> Self {
-        Self { store, server, census, hub, configs }
+    pub(crate) const fn new(store: Store, server: Server<Endpoint>, configs: Arc<Configs>) -> Self {
+        Self { store, server, configs }
     }
 
     /// A page of agents.
@@ -151,25 +142,59 @@ impl Fleet {
             return Ok(Forgotten::Connected);
         }
         let mut outcome = self.store.forget_agent(uid, entry.clone()).await?;
-        if outcome == Forgotten::Connected && self.live(uid).await.is_none() {
-            // That it is gone is written behind: its row did not say so yet.
-            let written = async {
-                self.server.handler().outgoing.flush().await;
-                self.server.handler().peers.ask::<()>(route::FLUSH, &()).await
-            };
-            if tokio::time::timeout(WRITTEN_WITHIN, written).await.is_ok() {
-                outcome = self.store.forget_agent(uid, entry).await?;
-            }
+        if outcome == Forgotten::Connected && self.live(uid).await.is_none() && self.flush().await {
+            outcome = self.store.forget_agent(uid, entry).await?;
         }
         if outcome == Forgotten::Done {
-            self.census.leave(1);
-            self.configs.forgotten(uid).await;
-            self.hub.changed([uid]);
+            forgotten(self.server.handler(), &[uid]).await;
         }
         Ok(outcome)
+    }
+
+    /// Forgets those of these agents that disconnected before `before`, and returns them. Without an entry it only looks.
+    pub(crate) async fn forget_all(
+        &self,
+        uids: &[InstanceUid],
+        before: UnixMillis,
+        entry: Option<AuditEntry>,
+    ) -> Result<Vec<InstanceUid>, StoreError> {
+        self.flush().await;
+        let mut all = Vec::new();
+        for chunk in uids.chunks(expiry::AT_ONCE as usize) {
+            let live = sessions::find(&self.server, chunk.to_vec()).await;
+            let absent = chunk.iter().copied().filter(|uid| !live.contains_key(uid)).collect();
+            let gone = self.store.forget_agents(absent, before, entry.clone()).await?;
+            if entry.is_some() {
+                forgotten(self.server.handler(), &gone).await;
+            }
+            all.extend(gone);
+        }
+        Ok(all)
+    }
+
+    /// Has every server write the ends of sessions, which are written behind. `false` if that takes too long.
+    async fn flush(&self) -> bool {
+        let written = async {
+            self.server.handler().outgoing.flush().await;
+            self.server.handler().peers.ask::<()>(route::FLUSH, &()).await
+        };
+        tokio::time::timeout(WRITTEN_WITHIN, written).await.is_ok()
     }
 
     async fn live(&self, uid: InstanceUid) -> Option<sessions::Session> {
         sessions::find(&self.server, vec![uid]).await.remove(&uid)
     }
+}
+
+/// Drops what memory holds of agents whose rows were removed.
+async fn forgotten(endpoint: &Endpoint, uids: &[InstanceUid]) {
+    let Endpoint { census, configs, hub, .. } = endpoint;
+    census.leave(uids.len() as u64);
+    for uid in uids {
+        if configs.plan().pinned(*uid).is_some() {
+            configs.forgotten(*uid).await;
+        }
+    }
+    configs.forget_labels(uids).await;
+    hub.changed(uids.iter().copied());
 }

@@ -30,6 +30,7 @@ mod rejections;
 mod rollouts;
 pub(crate) mod routes;
 mod secrets;
+mod token_labels;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

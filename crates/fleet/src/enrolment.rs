@@ -1,6 +1,7 @@
 //! Enrolment tokens: the credentials that agents connect with.
 
 pub(crate) mod credentials;
+pub(crate) mod identity;
 pub(crate) mod routes;
 
 use model::CredentialId;

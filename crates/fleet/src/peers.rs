@@ -68,6 +68,8 @@ pub(crate) type Rejected = (Option<AssignmentId>, String, String);
 pub(crate) enum Notice {
     /// Assignments, grants, overrides, labels, secrets or packages changed.
     Plan,
+    /// These agents got labels from their enrolment token.
+    Labels(Vec<Uid>),
     /// These agents' failures no longer count.
     Retry(Slot, Vec<Uid>),
     Rejections(Vec<(Uid, Option<Rejected>)>),

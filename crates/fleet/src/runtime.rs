@@ -126,8 +126,8 @@ impl Runtime {
 
     /// The state for the routes of [`crate::api`].
     pub fn context(&self, base: server_base::Context) -> Context {
-        let Self { store, server, credentials, census, hub, configs, .. } = self.clone();
-        let fleet = Arc::new(Fleet::new(store, server.clone(), census, hub, configs.clone()));
+        let Self { store, server, credentials, configs, .. } = self.clone();
+        let fleet = Arc::new(Fleet::new(store, server.clone(), configs.clone()));
         Context { base, blobs: self.settings.blobs.clone(), fleet, server, credentials, configs }
     }
 

@@ -2,9 +2,11 @@
 //! by that hash, which is looked up, so no text is ever compared byte by byte.
 
 use std::fmt;
+use std::time::Duration;
 
 use opamp_proto::hash::sha256;
 
+use crate::label::Labels;
 use crate::time::UnixMillis;
 
 /// The number of a credential in the database.
@@ -88,6 +90,17 @@ pub struct Credential {
     pub last_used_at: Option<UnixMillis>,
     /// How many agents are bound to it.
     pub agents: u64,
+    /// What it gives them.
+    pub defaults: AgentDefaults,
+}
+
+/// What an enrolment token gives to its agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AgentDefaults {
+    /// The labels that an agent starts with.
+    pub labels: Labels,
+    /// How long a disconnected agent is kept. `None`: as long as the server's setting says.
+    pub expiry: Option<Duration>,
 }
 
 /// What a credential is good for at a moment.

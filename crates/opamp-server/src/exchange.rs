@@ -315,12 +315,13 @@ impl<H: Handler> Via<H> {
             Err(refused) => return bad_request(uid.to_bytes(), refused.to_string()),
         };
         let report = StatusReport { message, received, first: true };
-        let admitted = match self.shared.admission.enter() {
-            Ok(_permit) => self.shared.handler.admit(&agent, &report).await,
-            Err(wait) => Err(Rejection::Unavailable(Overload { retry_after: Some(wait) })),
-        };
-        if let Err(rejection) = admitted {
-            return self.reject(uid, rejection);
+        match self.admit(&agent, &report).await {
+            Ok(None) => {}
+            Ok(Some(new)) => {
+                self.renames.push((uid, new));
+                return self.rename_answer(uid, new);
+            }
+            Err(rejection) => return self.reject(uid, rejection),
         }
         if let Some(before) = self.shared.agents.insert(agent.clone()) {
             self.shared.end(&before, Disconnect::Moved);
@@ -338,6 +339,22 @@ impl<H: Handler> Via<H> {
             return self.serve(&agent, *requests, received);
         }
         self.answer(self.shared.clock.now(), &agent, agent.lock(), received)
+    }
+
+    /// Asks the application. `Some`: the agent is not let in, but is to take this instance_uid.
+    async fn admit(
+        &self,
+        agent: &Arc<Agent<H>>,
+        first: &StatusReport<'_>,
+    ) -> Result<Option<InstanceUid>, Rejection> {
+        let busy = |wait| Rejection::Unavailable(Overload { retry_after: Some(wait) });
+        let _permit = self.shared.admission.enter().map_err(busy)?;
+        let (handler, uid) = (&self.shared.handler, agent.instance_uid());
+        let may_rename = self.renames.len() < self.shared.settings.max_agents_per_connection;
+        match handler.identify(&self.principal, uid, first).await? {
+            Some(new) if new != uid && may_rename => Ok(Some(new)),
+            _ => handler.admit(agent, first).await.map(|()| None),
+        }
     }
 
     /// How often the last session of this agent made its offer.

@@ -26,6 +26,18 @@ pub trait Handler: Sized + Send + Sync + 'static {
         request: &ConnectRequest<'_>,
     ) -> impl Future<Output = Result<Self::Principal, Refusal>> + Send;
 
+    /// The instance_uid that an agent without a live session is to take instead of `uid`, such as the one that it had
+    /// before a restart. If there is one, the agent is told so and `first` is not processed.
+    fn identify(
+        &self,
+        principal: &Self::Principal,
+        uid: InstanceUid,
+        first: &StatusReport<'_>,
+    ) -> impl Future<Output = Result<Option<InstanceUid>, Rejection>> + Send {
+        let _ = (principal, uid, first);
+        std::future::ready(Ok(None))
+    }
+
     /// Lets in an instance_uid that has no live session. Its first answer waits for this.
     fn admit(
         &self,

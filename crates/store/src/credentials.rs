@@ -1,6 +1,9 @@
 //! Enrolment tokens: who may bring agents in. The text is known only to whom it was shown.
 
-use model::{Credential, CredentialId, TokenHash, UnixMillis};
+use std::time::Duration;
+
+use model::credential::AgentDefaults;
+use model::{Credential, CredentialId, Labels, TokenHash, UnixMillis};
 use serde_json::json;
 
 use crate::audit::{self, AuditEntry};
@@ -25,7 +28,8 @@ pub struct NewCredential {
 
 /// Leaves out the placeholder [`crate::trust::NO_TOKEN`].
 const SELECT: &str = "SELECT c.id, c.label, c.created_at, c.expires_at, c.revoked_at, c.last_used_at,
-    (SELECT count(*) FROM agent a WHERE a.credential_id = c.id) FROM (SELECT * FROM credential WHERE id > 0) c";
+    (SELECT count(*) FROM agent a WHERE a.credential_id = c.id), c.agent_labels, c.agent_expiry
+    FROM (SELECT * FROM credential WHERE id > 0) c";
 
 impl Store {
     /// Makes a credential; the entry tells what it is, the number is added here. Durable. [`StoreError::Exists`] when its text is taken.
@@ -34,14 +38,27 @@ impl Store {
         new: NewCredential,
         entry: AuditEntry,
     ) -> Result<Credential, StoreError> {
+        self.create_credential_with(new, AgentDefaults::default(), entry).await
+    }
+
+    /// The same for one that gives its agents labels or an expiry.
+    pub async fn create_credential_with(
+        &self,
+        new: NewCredential,
+        defaults: AgentDefaults,
+        entry: AuditEntry,
+    ) -> Result<Credential, StoreError> {
+        let labels = json!(defaults.labels).to_string();
+        let expiry = defaults.expiry.map(|expiry| i64::try_from(expiry.as_millis()).unwrap_or(i64::MAX));
         self.write(Durability::Durable, 1, move |db| {
             db.pending.credential_changed();
             let id = db
                 .conn
                 .query_row(
-                    "INSERT INTO credential (label, sha256, created_at, expires_at) VALUES (?1, ?2, ?3, ?4)
+                    "INSERT INTO credential (label, sha256, created_at, expires_at, agent_labels, agent_expiry)
+                     VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                      ON CONFLICT DO NOTHING RETURNING id",
-                    (&new.label, new.hash.0, new.created_at.0, new.expires_at.map(|at| at.0)),
+                    (&new.label, new.hash.0, new.created_at.0, new.expires_at.map(|at| at.0), &labels, expiry),
                     |row| row.get::<_, i64>(0),
                 )
                 .optional()?
@@ -86,9 +103,10 @@ impl Store {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT c.id, c.label, c.created_at, c.expires_at, c.revoked_at, c.last_used_at,
-                 (SELECT count(*) FROM agent a WHERE a.credential_id = c.id), c.sha256 FROM credential c",
+                 (SELECT count(*) FROM agent a WHERE a.credential_id = c.id), c.agent_labels, c.agent_expiry, c.sha256
+                 FROM credential c",
             )?;
-            let rows = statement.query_map([], |row| Ok((TokenHash(row.get(7)?), from_row(row)?)))?;
+            let rows = statement.query_map([], |row| Ok((TokenHash(row.get(9)?), from_row(row)?)))?;
             Ok(rows.collect::<Result<_, _>>()?)
         })
         .await
@@ -144,5 +162,16 @@ fn from_row(row: &Row<'_>) -> sql::Result<Credential> {
         revoked_at: value::optional_millis(row, 4)?,
         last_used_at: value::optional_millis(row, 5)?,
         agents: value::unsigned(row.get(6)?),
+        defaults: AgentDefaults {
+            labels: agent_labels(&row.get::<_, String>(7)?),
+            expiry: row
+                .get::<_, Option<i64>>(8)?
+                .map(|millis| Duration::from_millis(value::unsigned(millis))),
+        },
     })
+}
+
+/// Decodes the column `agent_labels`.
+pub(crate) fn agent_labels(text: &str) -> Labels {
+    serde_json::from_str(text).unwrap_or_default()
 }

@@ -47,7 +47,7 @@ impl TokenRotation {
 }
 
 impl Store {
-    /// Creates a successor with the same label and expiry. `None` if the token is unknown, revoked or part of a running
+    /// Creates a successor with the same label, expiry and agent defaults. `None` if the token is unknown, revoked or part of a running
     /// rotation. Durable.
     pub async fn rotate_token(
         &self,
@@ -58,8 +58,9 @@ impl Store {
     ) -> Result<Option<CredentialId>, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.pending.credential_changed();
-            let sql = "INSERT INTO credential (label, sha256, created_at, expires_at)
-                       SELECT label, ?2, ?3, expires_at FROM credential WHERE id = ?1 AND revoked_at IS NULL AND NOT EXISTS (
+            let sql = "INSERT INTO credential (label, sha256, created_at, expires_at, agent_labels, agent_expiry)
+                       SELECT label, ?2, ?3, expires_at, agent_labels, agent_expiry FROM credential
+                       WHERE id = ?1 AND revoked_at IS NULL AND NOT EXISTS (
                            SELECT 1 FROM token_rotation WHERE ?1 IN (old_id, new_id) AND ciphertext IS NOT NULL)
                        RETURNING id";
             let new = db.conn.query_row(sql, (old.0, hash.0, entry.at.0), |row| value::credential_id(row, 0));

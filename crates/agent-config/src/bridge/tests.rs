@@ -79,3 +79,20 @@ fn a_replaced_resource_is_kept_without_what_the_api_server_set() {
     let replaced = change.replaced(&wire(&[("ns/a", body), ("ns/b", body)]));
     assert_eq!(replaced, wire(&[("ns/a", "metadata:\n  name: a\nspec:\n  replicas: 2\n")]));
 }
+
+#[test]
+fn a_standalone_workload_gets_exactly_the_file_names_that_it_has() {
+    let offer = |wanted: &[(&str, &str)], reported: &[(&str, &str)]| {
+        let line = |(name, file): (String, AgentConfigFile)| {
+            format!("{name}={}", String::from_utf8_lossy(&file.body))
+        };
+        standalone::offer(wire(wanted), &wire(reported))
+            .map(|files| Some(files?.into_iter().map(line).collect::<Vec<_>>().join(" ")))
+    };
+    let (one, two) = ([("relay", "a: 0")], [("a", "a: 0"), ("b", "b: 0")]);
+    assert_eq!(offer(&[("x.yaml", "a: 1 # kept")], &one), Ok(Some("relay=a: 1 # kept".into())));
+    assert_eq!(offer(&[("", "a: 2"), ("x.yaml", "a: 1\nb: 1")], &one), Ok(Some("relay=a: 2\nb: 1\n".into())));
+    assert_eq!(offer(&[("b", "b: 1")], &two), Ok(Some("a=a: 0 b=b: 1".into())));
+    assert!(offer(&[("b", "b: 1"), ("c", "c: 1")], &two).unwrap_err().contains("no file \"c\""));
+    assert_eq!(offer(&[("", "{}")], &one), Ok(None));
+}

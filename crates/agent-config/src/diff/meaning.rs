@@ -1,10 +1,12 @@
 //! What a difference means to a Collector: components and pipelines that came, went or changed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::document::tree::{Entry, Node, Value, index};
 use model::document::yaml::Budget;
 
+use super::super::bridge::resource;
 use super::super::collector::{self, Area};
 use super::super::document;
 use super::super::files::ConfigFiles;
@@ -17,21 +19,60 @@ pub const MAX_CHANGES: usize = 500;
 const MAX_DETAILS: usize = 6;
 
 pub(super) fn changes(from: &ConfigFiles, to: &ConfigFiles) -> Vec<ComponentChange> {
+    let resources = resource::of_revision(to);
+    if !resources.is_empty() {
+        return of_resources(&resource::of_revision(from), &resources);
+    }
     let (Some(from), Some(to)) = (root(from), root(to)) else { return Vec::new() };
     if !collector::is_collector(&from) && !collector::is_collector(&to) {
         return Vec::new();
     }
+    of_collector(&from, &to)
+}
+
+/// What changes in each resource of a Bridge. One that a revision no longer names is kept as it is.
+fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>) -> Vec<ComponentChange> {
+    let mut changes = Changes(Vec::new());
+    for (name, new) in to {
+        let old = from.get(name).filter(|old| !resource::is_deletion(old));
+        match old {
+            _ if from.get(name).is_some_and(|old| old.same(new)) => {}
+            _ if resource::is_deletion(new) => {
+                changes.push(Area::Other, name, Change::Removed, String::new())
+            }
+            None => changes.push(Area::Other, name, Change::Added, String::new()),
+            Some(old) => {
+                let configs = resource::config(old).zip(resource::config(new));
+                let [old, new] = [old, new].map(|root| match configs {
+                    Some(_) => crate::yaml::remove(root, &["spec", "config"]),
+                    None => root.clone(),
+                });
+                let mut details = Vec::new();
+                places(&mut Vec::new(), 0, &old, &new, &mut details);
+                if !details.is_empty() {
+                    changes.push(Area::Other, name, Change::Changed, told(details));
+                }
+                for one in configs.iter().flat_map(|(old, new)| of_collector(old, new)) {
+                    changes.push(one.area, &format!("{name}: {}", one.name), one.change, one.detail);
+                }
+            }
+        }
+    }
+    changes.0
+}
+
+fn of_collector(from: &Arc<Node>, to: &Arc<Node>) -> Vec<ComponentChange> {
     let mut changes = Changes(Vec::new());
     for area in Area::COMPONENTS {
         let section = area.section().unwrap_or_default();
-        let (old, new) = (collector::components(&from, area), collector::components(&to, area));
+        let (old, new) = (collector::components(from, area), collector::components(to, area));
         changes.of_entries(area, &[section], old, new, |_| false);
     }
     let pipelines = |root: &Arc<Node>| collector::pipelines(root).unwrap_or_default().to_vec();
-    changes.of_pipelines(&pipelines(&from), &pipelines(&to));
+    changes.of_pipelines(&pipelines(from), &pipelines(to));
     let service =
         |root: &Arc<Node>| root.get("service").map(|node| node.entries().to_vec()).unwrap_or_default();
-    changes.of_entries(Area::Service, &["service"], &service(&from), &service(&to), |key| key == "pipelines");
+    changes.of_entries(Area::Service, &["service"], &service(from), &service(to), |key| key == "pipelines");
     let has_area =
         |key: &str| key == "service" || Area::COMPONENTS.iter().any(|area| area.section() == Some(key));
     changes.of_entries(Area::Other, &[], from.entries(), to.entries(), has_area);

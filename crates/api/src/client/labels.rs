@@ -1,9 +1,11 @@
-//! Calls about labels and saved views.
+//! Calls about labels, ephemeral agents and saved views.
 
 use reqwest::Method;
 
 use super::{Client, ClientError, path_part};
+use crate::agents::{ForgetAgents, ForgottenAgents};
 use crate::labels::{LabelChange, LabelOutcome, Labels};
+use crate::tokens::{AgentTokenList, CreatedToken, NewAgentToken};
 use crate::views::{NewView, View, ViewList};
 
 impl Client {
@@ -15,6 +17,21 @@ impl Client {
     /// `POST /labels`.
     pub async fn change_labels(&self, change: &LabelChange) -> Result<LabelOutcome, ClientError> {
         self.send(Method::POST, "/labels", Some(change)).await
+    }
+
+    /// `GET /tokens`, with what each token gives to its agents.
+    pub async fn agent_tokens(&self) -> Result<AgentTokenList, ClientError> {
+        self.get("/tokens").await
+    }
+
+    /// `POST /tokens`, with labels or an expiry for the token's agents.
+    pub async fn create_agent_token(&self, token: &NewAgentToken) -> Result<CreatedToken, ClientError> {
+        self.send(Method::POST, "/tokens", Some(token)).await
+    }
+
+    /// `POST /agents/forget`.
+    pub async fn forget_agents(&self, which: &ForgetAgents) -> Result<ForgottenAgents, ClientError> {
+        self.send(Method::POST, "/agents/forget", Some(which)).await
     }
 
     /// `GET /views`.

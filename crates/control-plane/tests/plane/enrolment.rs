@@ -1,5 +1,7 @@
 //! Enrolment tokens: who may come in, who may stay, what revocation does.
 
+mod ephemeral;
+
 use std::time::Duration;
 
 use api::tokens::NewToken;

@@ -43,6 +43,7 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("GET", "/agents/{uid}/timeline", Viewer, none.clone()),
         ("GET", "/agents/{uid}/messages", Operator, none.clone()),
         ("DELETE", "/agents/{uid}", Operator, none.clone()),
+        ("POST", "/agents/forget", Operator, json!({ "selector": "" })),
         ("GET", "/tokens", Viewer, none.clone()),
         ("POST", "/tokens", Operator, json!({ "label": "a" })),
         ("DELETE", "/tokens/{id}", Operator, none.clone()),

@@ -17,6 +17,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(overview::show))
         .routes(routes!(agents::list))
         .routes(routes!(agents::attribute_keys))
+        .routes(routes!(agents::forget_many))
         .routes(routes!(agents::show, agents::forget))
         .routes(routes!(history::timeline))
         .routes(routes!(history::messages))

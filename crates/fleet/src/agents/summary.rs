@@ -29,6 +29,8 @@ pub(super) fn summary(row: model::AgentSummary, live: Option<&Session>) -> Agent
     let AgentFacts { name, namespace, version, instance_id, host, host_id: _, os } = facts;
     let peer_address =
         live.and_then(|agent| agent.address).map_or(peer_address, |address| address.to_string());
+    // What it last reported says nothing about an agent that is gone.
+    let healthy = live.and(healthy);
     AgentSummary {
         instance_uid: uid.to_string(),
         name: said(name),

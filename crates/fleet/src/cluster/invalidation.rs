@@ -93,6 +93,9 @@ async fn apply(
             Notice::Retry(slot, uids) => {
                 endpoint.configs.clear_failures(server, slot, &Vec::from_iter(uids.iter().map(|uid| uid.0)));
             }
+            Notice::Labels(uids) => {
+                endpoint.configs.adopt_labels(uids.iter().map(|uid| uid.0).collect()).await?
+            }
             Notice::Rejections(changes) => endpoint.configs.adopt_rejections(changes),
             Notice::Decision { agents, revokes } => {
                 trust::remote::decided(

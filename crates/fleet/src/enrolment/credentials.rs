@@ -3,12 +3,15 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use http::{HeaderMap, header};
 use model::{Credential, CredentialId, TokenHash, UnixMillis};
+use opamp_proto::InstanceUid;
+use tokio::sync::Notify;
 
 /// No token of ours is longer.
 const MAX_TOKEN: usize = 256;
@@ -17,6 +20,9 @@ const MAX_TOKEN: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) id: CredentialId,
+    /// Whether it gives its agents labels.
+    pub(crate) has_labels: bool,
+    agent_expiry: Option<Duration>,
     revoked: AtomicBool,
     /// The last use that is not written yet; 0: none.
     used: AtomicI64,
@@ -27,6 +33,8 @@ impl Entry {
     pub(crate) fn none() -> Arc<Self> {
         Arc::new(Self {
             id: store::trust::NO_TOKEN,
+            has_labels: false,
+            agent_expiry: None,
             revoked: AtomicBool::new(false),
             used: AtomicI64::new(0),
         })
@@ -47,6 +55,10 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     by_hash: ArcSwap<HashMap<TokenHash, Arc<Entry>>>,
+    /// Notified when a token with an agent expiry is added.
+    pub(crate) expiry_added: Notify,
+    /// Agents whose admission waits for their token's labels to reach the plan.
+    pub(crate) unlabelled: Mutex<Vec<InstanceUid>>,
 }
 
 impl Credentials {
@@ -54,6 +66,8 @@ impl Credentials {
     pub(crate) fn add(&self, hash: TokenHash, credential: &Credential) {
         let entry = Arc::new(Entry {
             id: credential.id,
+            has_labels: !credential.defaults.labels.is_empty(),
+            agent_expiry: credential.defaults.expiry,
             revoked: AtomicBool::new(credential.revoked_at.is_some()),
             used: AtomicI64::new(0),
         });
@@ -62,6 +76,14 @@ impl Credentials {
             new.entry(hash).or_insert_with(|| entry.clone());
             new
         });
+        if entry.agent_expiry.is_some() {
+            self.expiry_added.notify_one();
+        }
+    }
+
+    /// The shortest agent expiry of any token.
+    pub(crate) fn shortest_expiry(&self) -> Option<Duration> {
+        self.by_hash.load().values().filter_map(|entry| entry.agent_expiry).min()
     }
 
     /// Takes over a stored token; whether that revoked it here.
@@ -168,6 +190,7 @@ mod tests {
             revoked_at: None,
             last_used_at: None,
             agents: 0,
+            defaults: Default::default(),
         };
         credentials.add(TokenHash::of(token), &credential);
         credentials

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use api::tokens::{CreatedToken, NewToken, Token, TokenList};
+use api::tokens::{AgentToken, AgentTokenList, CreatedToken, NewAgentToken, Token};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::{Credential, CredentialId, EnrolmentToken, Role};
+use model::credential::AgentDefaults;
+use model::{Credential, CredentialId, EnrolmentToken, LabelChange, Role};
 use serde_json::json;
 use server_base::clock;
 use server_base::clock::rfc3339;
@@ -26,24 +27,27 @@ const MAX_LIFE: u64 = 100 * 366 * 86_400;
 
 /// Lists enrolment tokens.
 #[utoipa::path(get, path = "/tokens", operation_id = "list_tokens", tag = "access",
-    responses((status = OK, description = "All tokens, newest first.", body = TokenList)))]
-pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<TokenList>, ApiError> {
+    responses((status = OK, description = "All tokens, newest first.", body = AgentTokenList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    _: Caller,
+) -> Result<Json<AgentTokenList>, ApiError> {
     context.store.touch_credentials(context.credentials.take_uses()).await?;
     let tokens = context.store.credentials().await?;
-    Ok(Json(TokenList { items: tokens.into_iter().map(token).collect() }))
+    Ok(Json(AgentTokenList { items: tokens.into_iter().map(token).collect() }))
 }
 
 /// Creates an enrolment token. Requires the operator role.
-#[utoipa::path(post, path = "/tokens", operation_id = "create_token", tag = "access", request_body = NewToken,
+#[utoipa::path(post, path = "/tokens", operation_id = "create_token", tag = "access", request_body = NewAgentToken,
     responses((status = CREATED, description = "The token and its secret, which is shown only once.",
         body = CreatedToken)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
-    Body(new): Body<NewToken>,
+    Body(new): Body<NewAgentToken>,
 ) -> Result<(StatusCode, Json<CreatedToken>), ApiError> {
     caller.require(Role::Operator)?;
-    let NewToken { label: wanted, expires_in_seconds } = new;
+    let NewAgentToken { label: wanted, expires_in_seconds, agent_labels, agent_expiry_seconds, .. } = new;
     let label = label("label", &wanted)?;
     if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
         let days = MAX_LIFE / 86_400;
@@ -51,21 +55,33 @@ pub(super) async fn create(
             format!("a token's lifetime must be between 1 second and {days} days; omit it for no expiry");
         return Err(ApiError::unprocessable(Some("expires_in_seconds".to_owned()), detail));
     }
+    if agent_expiry_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
+        let detail = format!("the agent expiry must be between 1 second and {} days", MAX_LIFE / 86_400);
+        return Err(ApiError::unprocessable(Some("agent_expiry_seconds".to_owned()), detail));
+    }
+    LabelChange::replacing(agent_labels.clone())
+        .map_err(|error| ApiError::unprocessable(Some("agent_labels".to_owned()), error.to_string()))?;
     let text = server_base::random::bytes()
         .map(EnrolmentToken::from_random)
         .map_err(|error| ApiError::internal(&error))?;
     let created_at = clock::now();
     let expires_at = expires_in_seconds.map(|seconds| created_at.after(Duration::from_secs(seconds)));
     let hash = text.hash();
-    let told = json!({ "label": label, "expires_at": expires_at.map(rfc3339) });
+    let mut told = json!({ "label": label, "expires_at": expires_at.map(rfc3339) });
+    let defaults =
+        AgentDefaults { labels: agent_labels, expiry: agent_expiry_seconds.map(Duration::from_secs) };
+    if defaults != AgentDefaults::default() {
+        told["agent_labels"] = json!(defaults.labels);
+        told["agent_expiry_seconds"] = json!(agent_expiry_seconds);
+    }
     let entry = caller.entry("token.create", "token").with(None, Some(told));
     let new = NewCredential { label, hash, created_at, expires_at };
-    let credential = context.store.create_credential(new, entry).await?;
+    let credential = context.store.create_credential_with(new, defaults, entry).await?;
     context.credentials.add(hash, &credential);
     context.server.handler().peers.publish(Notice::Tokens);
     tracing::info!(token = credential.id.0, user = %caller.name(), "enrolment token {} created",
         credential.id);
-    let created = CreatedToken { item: token(credential), token: text.as_str().to_owned() };
+    let created = CreatedToken { item: token(credential).token, token: text.as_str().to_owned() };
     Ok((StatusCode::CREATED, Json(created)))
 }
 
@@ -96,9 +112,10 @@ pub(super) async fn revoke(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn token(credential: Credential) -> Token {
-    let Credential { id, label, created_at, expires_at, revoked_at, last_used_at, agents } = credential;
-    Token {
+fn token(credential: Credential) -> AgentToken {
+    let Credential { id, label, created_at, expires_at, revoked_at, last_used_at, agents, defaults } =
+        credential;
+    let mut token = AgentToken::from(Token {
         id: id.to_string(),
         label,
         created_at: rfc3339(created_at),
@@ -106,7 +123,10 @@ fn token(credential: Credential) -> Token {
         revoked_at: revoked_at.map(rfc3339),
         last_used_at: last_used_at.map(rfc3339),
         agents,
-    }
+    });
+    token.agent_labels = defaults.labels;
+    token.agent_expiry_seconds = defaults.expiry.map(|expiry| expiry.as_secs());
+    token
 }
 
 #[inline]

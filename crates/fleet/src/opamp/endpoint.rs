@@ -29,6 +29,7 @@ use crate::components::Components;
 use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};
 use crate::enrolment::credentials::{Credentials, Entry};
+use crate::enrolment::identity;
 use crate::metrics::Counters;
 use crate::peers::{Notice, Peers, Uid};
 use crate::trust::Trust;
@@ -129,6 +130,21 @@ impl Handler for Endpoint {
         Ok(Admission { credential, presented, address, origin: Origin::of(request.headers) })
     }
 
+    async fn identify(
+        &self,
+        admission: &Admission,
+        uid: InstanceUid,
+        first: &StatusReport<'_>,
+    ) -> Result<Option<InstanceUid>, Rejection> {
+        let previous =
+            Box::pin(identity::previous_uid(&self.store, admission.credential.id, uid, first)).await;
+        let previous = previous.map_err(|error| self.store_failed(error))?;
+        if let Some(previous) = previous {
+            tracing::info!(agent = %previous, "agent {previous} restarted as {uid} and is told its previous instance_uid");
+        }
+        Ok(previous)
+    }
+
     async fn admit(&self, agent: &Arc<LiveAgent>, first: &StatusReport<'_>) -> Result<(), Rejection> {
         if self.outgoing.is_failing() {
             return Err(unavailable(RETRY_STORE));
@@ -139,6 +155,13 @@ impl Handler for Endpoint {
         write.session = Some(session_start(agent, now));
         add_report(&mut write, agent, first, &self.configs.plan().secrets.scrubber);
         let outcome = self.enrol(agent, write, now).await?;
+        let uid = agent.instance_uid();
+        if agent.principal().credential.has_labels
+            && (outcome != EnrolOutcome::Known || !self.configs.plan().has_labels(&[uid]))
+        {
+            let labelled = self.configs.admit_labels(&self.credentials.unlabelled, uid).await;
+            labelled.map_err(|error| self.store_failed(error))?;
+        }
         agent.data().admit(session, now, outcome == EnrolOutcome::Enrolled);
         agent.principal().credential.touch(now);
         Ok(())

@@ -1,4 +1,4 @@
-//! The command line of `muster agents restart` and `muster agents send`.
+//! The command line of `muster agents restart`, `forget` and `send`.
 
 use std::path::PathBuf;
 
@@ -33,6 +33,22 @@ pub(crate) struct AgentsRestart {
     /// Return without waiting for the outcome
     #[arg(long)]
     pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster agents forget`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AgentsForget {
+    #[command(flatten)]
+    pub(crate) targets: AgentTargets,
+    /// Only agents that have been disconnected for at least this long (90s, 15m, 12h)
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) disconnected_for: Option<String>,
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]

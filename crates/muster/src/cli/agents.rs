@@ -32,6 +32,8 @@ pub(crate) enum AgentsVerb {
     Unset(AgentsUnset),
     /// Restart agents and wait for the outcome
     Restart(super::AgentsRestart),
+    /// Remove disconnected agents, with their labels and pins
+    Forget(super::AgentsForget),
     /// Send a custom message to an agent
     Send(super::AgentsSend),
     /// List recent custom messages to and from an agent
@@ -124,6 +126,12 @@ pub(crate) struct TokensCreate {
     /// Token lifetime (90s, 15m, 12h, 30d); expiry does not affect enrolled agents
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
+    /// Label that each agent gets when it enrols (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) agent_label: Vec<String>,
+    /// Forget this token's agents when they have been disconnected for this long (90s, 15m, 12h)
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) agent_expiry: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `muster agents restart`, `send` and `custom-messages`.
+//! `muster agents restart`, `forget`, `send` and `custom-messages`.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::Client;
-use api::agents::AgentQuery;
+use api::agents::{AgentQuery, ForgetAgents};
 use api::commands::{AgentRestart, CustomMessage, MAX_CUSTOM_DATA, NewAgentRestart, NewCustomMessage};
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -14,7 +14,7 @@ use super::agents::whole_uid;
 use super::consent::agree_as;
 use super::reach;
 use super::rollout::duration;
-use crate::cli::{AgentTargets, AgentsRestart, AgentsSend, AgentsShow, Format, Global};
+use crate::cli::{AgentTargets, AgentsForget, AgentsRestart, AgentsSend, AgentsShow, Format, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, counted, safe};
@@ -53,6 +53,43 @@ pub(super) fn read_limited(path: &Path, limit: usize) -> Result<Vec<u8>, Failure
 /// A table cell for text that an agent may not have reported.
 pub(super) fn cell(text: &Option<String>) -> String {
     text.as_deref().map_or_else(|| "-".to_owned(), safe)
+}
+
+pub(super) async fn forget(args: AgentsForget, global: &Global) -> Result<(), Failure> {
+    let mut which = ForgetAgents::default();
+    if let Some(text) = &args.disconnected_for {
+        which.disconnected_seconds = duration("disconnected-for", text)?.as_secs();
+    }
+    let client = client(&args.connection, global)?;
+    (which.agents, which.selector) = resolve(&client, &args.targets).await?;
+    let why = if which.disconnected_seconds > 0 { "connected or left recently" } else { "connected" };
+    let agents = |count: u64| counted(count, "agent", "agents");
+    which.dry_run = true;
+    let plan = client.forget_agents(&which).await?;
+    if which.agents.is_some() && plan.kept > 0 {
+        let text =
+            format!("{} of the named agents {} {why}", plan.kept, if plan.kept == 1 { "is" } else { "are" });
+        return Err(Failure::new(Kind::Conflict, text).hint("Stop the agent first, or revoke its token."));
+    }
+    let kept = |count| if count > 0 { format!("; keeping {} ({why})", agents(count)) } else { String::new() };
+    let question =
+        format!("Forget {}, with labels and pins{}.", agents(plan.forgotten.len() as u64), kept(plan.kept));
+    let asks = args.consent.dry_run || (which.selector.is_some() && !plan.forgotten.is_empty());
+    if asks && !agree_as(args.consent, args.output.format, &plan, &question)? {
+        return Ok(());
+    }
+    // Only the agents of the plan: others may have disconnected since.
+    let mut outcome = plan.clone();
+    outcome.forgotten.clear();
+    (which.selector, which.dry_run) = (None, false);
+    for chunk in plan.forgotten.chunks(500) {
+        which.agents = Some(chunk.to_vec());
+        let done = client.forget_agents(&which).await?;
+        outcome.forgotten.extend(done.forgotten);
+        outcome.kept += done.kept;
+    }
+    let table = || format!("Forgot {}{}.", agents(outcome.forgotten.len() as u64), kept(outcome.kept));
+    output::value(args.output.format, &outcome, table, || outcome.forgotten.clone())
 }
 
 pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), Failure> {

@@ -25,6 +25,7 @@ pub(crate) fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
         AgentsVerb::Override(args) => runtime.block_on(labels::pin(args, global)),
         AgentsVerb::Unset(args) => runtime.block_on(labels::unpin(args, global)),
         AgentsVerb::Restart(args) => runtime.block_on(agent_commands::restart(args, global)),
+        AgentsVerb::Forget(args) => runtime.block_on(agent_commands::forget(args, global)),
         AgentsVerb::Send(args) => runtime.block_on(agent_commands::send(args, global)),
         AgentsVerb::CustomMessages(args) => runtime.block_on(agent_commands::custom_messages(args, global)),
     }
@@ -207,7 +208,8 @@ fn page(agent: &AgentDetail) -> String {
     add("remote config", config.map(|config| with_error(&config.status, config.error.as_deref())));
     add("replaces", head.replaces.clone());
     add("replaced by", head.replaced_by.clone());
-    lines.push("\nhealth".to_owned());
+    let is_outdated = agent.health.is_some() && agent.summary.healthy.is_none();
+    lines.push(if is_outdated { "\nhealth, as last reported" } else { "\nhealth" }.to_owned());
     match &agent.health {
         Some(tree) => health_lines("", tree, 1, &mut lines),
         None => lines.push("  not reported".to_owned()),

@@ -1,8 +1,9 @@
 //! `muster tokens`.
 
-use api::tokens::{NewToken, Token};
+use api::tokens::{AgentToken, NewAgentToken};
 
 use super::consent::confirm;
+use super::labels::labels_text;
 use super::rollout::duration;
 use super::runtime;
 use crate::cli::{Global, TokensArgs, TokensCreate, TokensList, TokensRevoke, TokensVerb};
@@ -21,17 +22,28 @@ pub(crate) fn tokens(args: TokensArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn list(args: TokensList, global: &Global) -> Result<(), Failure> {
-    let tokens = client(&args.connection, global)?.tokens().await?;
+    let tokens = client(&args.connection, global)?.agent_tokens().await?;
     let table = || {
-        let head = ["id", "label", "state", "agents", "created", "expires", "last used"];
+        let head = [
+            "id",
+            "label",
+            "state",
+            "agents",
+            "created",
+            "expires",
+            "last used",
+            "agent expiry",
+            "agent labels",
+        ];
         output::table(&head, tokens.items.iter().map(row))
     };
     output::value(args.output.format, &tokens, table, || {
-        tokens.items.iter().map(|token| token.id.clone()).collect()
+        tokens.items.iter().map(|one| one.token.id.clone()).collect()
     })
 }
 
-fn row(token: &Token) -> Vec<String> {
+fn row(one: &AgentToken) -> Vec<String> {
+    let token = &one.token;
     let or = |text: &Option<String>, none: &str| text.clone().unwrap_or_else(|| none.to_owned());
     vec![
         token.id.clone(),
@@ -41,14 +53,25 @@ fn row(token: &Token) -> Vec<String> {
         token.created_at.clone(),
         or(&token.expires_at, "never"),
         or(&token.last_used_at, "never"),
+        or(&one.agent_expiry_seconds.map(|seconds| format!("{seconds}s")), "-"),
+        or(&(!one.agent_labels.is_empty()).then(|| labels_text(&one.agent_labels)), "-"),
     ]
 }
 
 async fn create(args: TokensCreate, global: &Global) -> Result<(), Failure> {
-    let expires = args.expires.as_deref().map(|text| duration("expires", text));
-    let expires_in_seconds = expires.transpose()?.map(|duration| duration.as_secs());
-    let new = NewToken { label: args.label, expires_in_seconds };
-    let created = client(&args.connection, global)?.create_token(&new).await?;
+    let seconds = |flag, text: &Option<String>| {
+        text.as_deref().map(|it| duration(flag, it).map(|it| it.as_secs())).transpose()
+    };
+    let mut new = NewAgentToken::default();
+    new.expires_in_seconds = seconds("expires", &args.expires)?;
+    new.agent_expiry_seconds = seconds("agent-expiry", &args.agent_expiry)?;
+    new.label = args.label;
+    for word in &args.agent_label {
+        let invalid = || Failure::usage(format!("--agent-label: invalid label {word:?}; use KEY=VALUE"));
+        let (key, value) = word.split_once('=').ok_or_else(invalid)?;
+        new.agent_labels.insert(key.to_owned(), value.to_owned());
+    }
+    let created = client(&args.connection, global)?.create_agent_token(&new).await?;
     let table = || {
         format!(
             "{}\nThis token ({}, id {}) is shown once. Agents send it as: Authorization: Bearer <token>",

@@ -90,9 +90,14 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
         _ if validity == Validity::KnownAgentsOnly => Ok(EnrolOutcome::Expired),
         Some(binding) => {
             db.statements.rebind_agent(first.uid, *credential, *now)?;
+            labels::give(db, first.uid, *credential)?;
             Ok(EnrolOutcome::Rebound { from: binding.credential })
         }
-        None => insert(db, *credential, *now, first).map(|()| EnrolOutcome::Enrolled),
+        None => {
+            insert(db, *credential, *now, first)?;
+            labels::give(db, first.uid, *credential)?;
+            Ok(EnrolOutcome::Enrolled)
+        }
     }
 }
 

@@ -1,13 +1,15 @@
 //! Removes agents, and bulky texts that nobody refers to any more.
 
-use model::UnixMillis;
+use model::{AssignmentId, ConfigState, UnixMillis};
 use opamp_proto::InstanceUid;
 
 use super::pending::Pending;
+use super::row::FROM;
 use super::{attributes, labels};
 use crate::audit::{self, AuditEntry};
+use crate::cluster::Live;
 use crate::error::StoreError;
-use crate::sql::{Connection, OptionalExtension};
+use crate::sql::{Connection, OptionalExtension, Rows};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 use crate::writer::{Db, Durability};
@@ -47,8 +49,76 @@ impl Store {
         .await
     }
 
-    /// Forgets agents that are disconnected since before `before`, at most `limit`, the longest gone first;
-    /// which. Call again when the answer is as long as the limit.
+    /// Forgets those of these agents that are disconnected since before `before`, and returns them. Without an entry it
+    /// only returns them. Durable.
+    pub async fn forget_agents(
+        &self,
+        uids: Vec<InstanceUid>,
+        before: UnixMillis,
+        entry: Option<AuditEntry>,
+    ) -> Result<Vec<InstanceUid>, StoreError> {
+        self.write(Durability::Durable, uids.len(), move |db| {
+            let sql = format!("SELECT a.id FROM {FROM} WHERE a.uid = ?1 AND {} < ?2", ended(&db.live));
+            let (mut select, mut gone) = (db.conn.prepare_cached(&sql)?, Vec::new());
+            for uid in &uids {
+                let id =
+                    select.query_row((uid.as_bytes(), before.0), |row| row.get::<_, i64>(0)).optional()?;
+                gone.extend(id.map(|id| (id, *uid)));
+            }
+            if let Some(entry) = entry.as_ref().filter(|_| !gone.is_empty()) {
+                remove(db, &gone)?;
+                let names: Vec<_> = gone.iter().map(|(_, uid)| uid.to_string()).collect();
+                audit::record(db, &entry.with(Some(serde_json::json!({ "agents": names })), None))?;
+            }
+            Ok(gone.into_iter().map(|(_, uid)| uid).collect())
+        })
+        .await
+    }
+
+    /// Forgets at most `limit` agents that have been disconnected for longer than their token allows, counted from `since`
+    /// at the earliest. A running rollout keeps those that it released, since their absence may be its failure.
+    pub async fn expire_ephemeral_agents(
+        &self,
+        (since, now): (UnixMillis, UnixMillis),
+        limit: u32,
+    ) -> Result<Vec<InstanceUid>, StoreError> {
+        self.write(Durability::Behind, limit as usize, move |db| {
+            let condition = format!(
+                "c.agent_expiry < ?1 - CAST(?3 AS BIGINT) AND {} + c.agent_expiry < ?1 AND NOT EXISTS (
+                     SELECT 1 FROM assignment_grant g JOIN assignment r ON r.id = g.assignment_id
+                     WHERE g.uid = a.uid AND r.state = 'rolling')",
+                ended(&db.live)
+            );
+            let sql = format!(
+                "SELECT a.id, a.uid FROM {FROM} JOIN credential c ON c.id = a.credential_id WHERE {condition} LIMIT ?2"
+            );
+            let expired = agents(db.conn.prepare_cached(&sql)?.query((now.0, limit, since.0))?)?;
+            remove(db, &expired)?;
+            Ok(expired.into_iter().map(|(_, uid)| uid).collect())
+        })
+        .await
+    }
+
+    /// The disconnected agents that may still run something from an assignment: how many, and when the last one left.
+    pub async fn absent_holders(&self, id: AssignmentId) -> Result<(u64, Option<UnixMillis>), StoreError> {
+        self.read(move |reader| {
+            let ended = ended(&Live::load(&reader.conn)?);
+            let [unmanaged, incapable, in_sync] =
+                [ConfigState::Unmanaged, ConfigState::NotConfigurable, ConfigState::InSync].map(ConfigState::number);
+            let sql = format!(
+                "SELECT count({ended}), max({ended}) FROM {FROM}
+                 JOIN (SELECT agent_id, assignment_id, state, revision_id FROM agent_config
+                       UNION ALL SELECT agent_id, assignment_id, state, revision_id FROM agent_slot) c ON c.agent_id = a.id
+                 WHERE c.assignment_id = ?1 AND a.replaced_by IS NULL AND c.state NOT IN ({unmanaged}, {incapable})
+                     AND (c.revision_id IS NOT NULL OR c.state <> {in_sync})"
+            );
+            Ok(reader.conn.query_row(&sql, [id.0], |row| Ok((unsigned(row.get(0)?), value::optional_millis(row, 1)?)))?)
+        })
+        .await
+    }
+
+    /// Forgets agents that are disconnected since before `before`, unless their token has its own expiry: at most `limit`,
+    /// the longest gone first; which. Call again when the answer is as long as the limit.
     pub async fn expire_agents(
         &self,
         before: UnixMillis,
@@ -75,19 +145,26 @@ impl Store {
     }
 }
 
-/// An agent of an older start of a server ended when that start was last alive, or was heard later.
+/// When an agent's session ended, or NULL. One of an older server start ended when that was last alive, or was heard later.
+fn ended(live: &Live) -> String {
+    format!(
+        "CASE WHEN a.disconnected_at IS NOT NULL THEN a.disconnected_at WHEN a.owner_epoch IN {live} THEN NULL
+             ELSE max(a.last_seen, coalesce(s.alive_at, a.last_seen)) END"
+    )
+}
+
 fn expired(db: &Db<'_>, before: UnixMillis, limit: u32) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
     let mut statement = db.conn.prepare_cached(&format!(
         "SELECT id, uid FROM (
-             SELECT a.id, a.uid, CASE
-                 WHEN a.disconnected_at IS NOT NULL THEN a.disconnected_at
-                 WHEN a.owner_epoch IN {} THEN NULL
-                 ELSE max(a.last_seen, coalesce(s.alive_at, a.last_seen)) END AS ended
-             FROM agent a LEFT JOIN server_start s ON s.epoch = a.owner_epoch) AS gone
+             SELECT a.id, a.uid, {} AS ended FROM {FROM}
+             WHERE a.credential_id NOT IN (SELECT id FROM credential WHERE agent_expiry IS NOT NULL)) AS gone
          WHERE ended < ?1 ORDER BY ended, id LIMIT ?2",
-        db.live
+        ended(&db.live)
     ))?;
-    let mut rows = statement.query((before.0, limit))?;
+    agents(statement.query((before.0, limit))?)
+}
+
+fn agents(mut rows: Rows<'_>) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
     let mut expired = Vec::new();
     while let Some(row) = rows.next()? {
         expired.push((row.get(0)?, value::uid(&row.get::<_, [u8; 16]>(1)?)?));

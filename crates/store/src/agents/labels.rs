@@ -4,11 +4,12 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use model::{LabelChange, Labels, Selector};
+use model::{CredentialId, LabelChange, Labels, Selector};
 use opamp_proto::InstanceUid;
 use serde_json::json;
 
 use super::attributes;
+use super::pending::Pending;
 use super::select::Selected;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
@@ -83,6 +84,15 @@ impl Store {
     /// The labels of an agent; none for one that is not known.
     pub async fn labels(&self, uid: InstanceUid) -> Result<Labels, StoreError> {
         self.read(move |reader| of(&reader.conn, uid)).await
+    }
+
+    /// The same for several agents.
+    pub async fn labels_of(&self, uids: Vec<InstanceUid>) -> Result<Vec<(InstanceUid, Labels)>, StoreError> {
+        self.read(move |reader| {
+            prefetch(&reader.conn, uids.iter())?;
+            uids.iter().map(|uid| Ok((*uid, of(&reader.conn, *uid)?))).collect()
+        })
+        .await
     }
 
     /// Every agent that has labels.
@@ -170,6 +180,27 @@ fn label_chunk(
         report.changed.push((*uid, after));
     }
     Ok(report)
+}
+
+/// Gives an agent the labels of the token that it has just enrolled with.
+pub(super) fn give(db: &mut Db<'_>, uid: InstanceUid, token: CredentialId) -> Result<(), StoreError> {
+    if db.pending.token_labels.as_ref().is_none_or(|(known, _)| *known != token) {
+        let mut select = db.conn.prepare_cached("SELECT agent_labels FROM credential WHERE id = ?1")?;
+        let text = select.query_row([token.0], |row| row.get::<_, String>(0))?;
+        db.pending.token_labels = Some((token, crate::credentials::agent_labels(&text)));
+    }
+    let Some((_, given)) = db.pending.token_labels.clone().filter(|(_, given)| !given.is_empty()) else {
+        return Ok(());
+    };
+    let mut select = db.conn.prepare_cached("SELECT id FROM agent WHERE uid = ?1")?;
+    let id = select.query_row([uid.as_bytes()], |row| row.get(0))?;
+    let before = of(db.conn, uid)?;
+    let mut after = before.clone();
+    after.extend(given);
+    if db.index_later {
+        Pending::defer(db, id)?;
+    }
+    write(db, (id, uid), &before, &after)
 }
 
 /// Takes away the labels of an agent that is forgotten. Its attributes are gone already.

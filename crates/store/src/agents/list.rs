@@ -207,7 +207,7 @@ pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
         SortKey::LastSeen => "a.last_seen".to_owned(),
         SortKey::ConnectedSince => "a.connected_since".to_owned(),
         SortKey::Health => {
-            "CASE WHEN a.healthy IS NULL THEN 1 WHEN a.healthy = 1 THEN 2 ELSE 0 END".to_owned()
+            format!("CASE {} WHEN 0 THEN 0 WHEN 1 THEN 2 ELSE 1 END", health(live))
         }
         SortKey::State => {
             format!(
@@ -221,6 +221,11 @@ pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
 /// Whether a row's session lasts.
 fn connected(live: &Live) -> String {
     format!("a.disconnected_at IS NULL AND a.owner_epoch IN {live}")
+}
+
+/// What a connected agent last reported; NULL for a disconnected one.
+fn health(live: &Live) -> String {
+    format!("CASE WHEN {} THEN a.healthy END", connected(live))
 }
 
 /// A condition on rows of `agent a`, with the values that are bound to it.
@@ -248,9 +253,9 @@ impl Condition {
         }
         match query.health {
             None => {}
-            Some(HealthFilter::Healthy) => condition.and("a.healthy = 1"),
-            Some(HealthFilter::Unhealthy) => condition.and("a.healthy = 0"),
-            Some(HealthFilter::Unknown) => condition.and("a.healthy IS NULL"),
+            Some(HealthFilter::Healthy) => condition.and(&format!("{} = 1", health(live))),
+            Some(HealthFilter::Unhealthy) => condition.and(&format!("{} = 0", health(live))),
+            Some(HealthFilter::Unknown) => condition.and(&format!("{} IS NULL", health(live))),
         }
         condition.about_config(query);
         condition

@@ -9,7 +9,7 @@
 
 use std::time::{Duration, Instant};
 
-use model::CredentialId;
+use model::{CredentialId, Labels};
 
 use super::attributes::{self, IndexChanges};
 use super::replace::{self, Came};
@@ -31,6 +31,8 @@ pub(crate) struct Pending {
     pub(super) index: IndexChanges,
     /// The credential asked for last: agents that come together mostly bring the same.
     pub(super) credential: Option<(CredentialId, Option<CredentialMarks>)>,
+    /// The labels that the last enrolment token gives.
+    pub(super) token_labels: Option<(CredentialId, Labels)>,
     /// New agents, which may be successors of old ones.
     pub(super) came: Vec<Came>,
     /// Agents that went, whose successors may be here already.
@@ -113,11 +115,19 @@ impl Pending {
             }
             self.came.push(Came::Row(id));
         }
+        let mut select = db.conn.prepare_cached(
+            "SELECT a.id, l.key, l.value FROM agent a JOIN agent_label l ON l.uid = a.uid WHERE a.id >= ?1",
+        )?;
+        let mut rows = select.query([from])?;
+        while let Some(row) = rows.next()? {
+            let key = db.caches.key_id(db.conn, &row.get::<_, String>(1)?)?;
+            self.index.add(key, &row.get::<_, String>(2)?, row.get(0)?);
+        }
         Ok(())
     }
 
     /// Forgets what was read of a credential: it has just been changed, or can be by another process.
     pub(crate) fn credential_changed(&mut self) {
-        self.credential = None;
+        (self.credential, self.token_labels) = (None, None);
     }
 }

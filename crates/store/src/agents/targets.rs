@@ -1,6 +1,6 @@
-//! Resolves a selector to the agents that a bulk operation applies to.
+//! Finds the agents of a selector or of an enrolment token.
 
-use model::Selector;
+use model::{Attributes, CredentialId, Selector};
 use opamp_proto::InstanceUid;
 
 use super::select::Selected;
@@ -9,6 +9,29 @@ use crate::store::Store;
 use crate::value;
 
 impl Store {
+    /// The agents with this `service.name` that are bound to a token or to one that it was rotated from, and their
+    /// attributes. Those that have disconnected come first, then the most recently connected.
+    pub async fn agents_of_token(
+        &self,
+        token: CredentialId,
+        name: String,
+    ) -> Result<Vec<(InstanceUid, Attributes)>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT a.uid, r.description FROM agent a JOIN agent_report r ON r.agent_id = a.id
+                 WHERE a.name = ?2 AND a.replaced_by IS NULL AND (a.credential_id = ?1
+                     OR a.credential_id IN (SELECT old_id FROM token_rotation WHERE new_id = ?1))
+                 ORDER BY a.disconnected_at IS NULL, a.connected_since DESC",
+            )?;
+            let rows = statement.query_and_then((token.0, &name), |row| {
+                let attributes = super::attributes::decode(row.get::<_, Option<Vec<u8>>>(1)?.as_deref());
+                Ok((value::uid(&row.get::<_, [u8; 16]>(0)?)?, attributes))
+            })?;
+            rows.collect()
+        })
+        .await
+    }
+
     /// The agents that match, with or without those that were replaced.
     pub async fn target_agents(
         &self,

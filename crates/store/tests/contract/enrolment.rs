@@ -111,3 +111,37 @@ async fn agents_that_come_in_calls_of_their_own_are_found_and_replace_others() {
     let old = world.store.get_agent(uid(1)).await.unwrap().unwrap();
     assert_eq!(old.summary.replaced_by, Some(uid(101)));
 }
+
+#[tokio::test]
+async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
+    let mut world = open().await;
+    world.enrol(1, &[("service.name", "a")]).await;
+    let labels = model::Labels::from([("region".to_owned(), "eu".to_owned())]);
+    let expiry = Some(std::time::Duration::from_millis(100));
+    let defaults = model::credential::AgentDefaults { labels: labels.clone(), expiry };
+    let new =
+        NewCredential { label: "x".into(), hash: TokenHash::of("x"), created_at: NOW, expires_at: None };
+    let token = world.store.create_credential_with(new, defaults.clone(), entry()).await.unwrap();
+    assert_eq!(token.defaults, defaults);
+    world.credential = token.id;
+    for n in 2..=4 {
+        world.enrol(n, &[("service.name", "a")]).await;
+    }
+    let store = &world.store;
+    assert_eq!(store.labels_of(vec![uid(2)]).await.unwrap(), [(uid(2), labels)]);
+    let selector = model::Selector::parse("region=eu").unwrap();
+    assert_eq!(store.target_agents(selector, true).await.unwrap(), [uid(2), uid(3), uid(4)]);
+    assert_eq!(store.agents_of_token(token.id, "a".into()).await.unwrap().len(), 3);
+
+    let gone =
+        |(n, at)| store::AgentWrite { mark: Some(Mark::Disconnected(UnixMillis(at))), ..world.write(n) };
+    store.write_agents([(1, 10), (2, 10), (3, 500)].map(gone).to_vec()).await.unwrap();
+    let expire = |since, now| store.expire_ephemeral_agents((UnixMillis(since), UnixMillis(now)), 10);
+    assert_eq!(expire(150, 200).await.unwrap(), [], "the server has only just started");
+    assert_eq!(expire(0, 200).await.unwrap(), [uid(2)]);
+    assert_eq!(store.expire_agents(NOW, 10).await.unwrap(), [uid(1)]);
+    assert_eq!(store.absent_holders(model::AssignmentId(1)).await.unwrap(), (0, None));
+    let forget = |before| store.forget_agents(vec![uid(3), uid(4)], UnixMillis(before), Some(entry()));
+    assert_eq!(forget(500).await.unwrap(), []);
+    assert_eq!(forget(i64::MAX).await.unwrap(), [uid(3)]);
+}

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use model::document::yaml;
+use opamp_proto::InstanceUid;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, AgentToServer, RemoteConfigStatuses};
 use serde_json::{Value, json};
 use testkit::obedient::uid;
@@ -35,7 +36,12 @@ pub(super) struct Bridge {
     pub(super) offers: usize,
     /// If set, it reports this instead of the cluster, even for ReportFullState.
     pub(super) stale: Option<BTreeMap<String, Value>>,
-    starts: u32,
+    /// What makes the UIDs of its resources unique. `None`: they have none.
+    pub(super) id: Option<&'static str>,
+    /// Its attribute `k8s.cluster.name`.
+    pub(super) name: Option<&'static str>,
+    pub(super) starts: u32,
+    renamed: Option<InstanceUid>,
     sequence_num: u64,
     known: BTreeSet<String>,
     status: Option<wire::RemoteConfigStatus>,
@@ -61,7 +67,10 @@ impl Bridge {
             deleted: Vec::new(),
             offers: 0,
             stale: None,
+            id: None,
+            name: None,
             starts: 0,
+            renamed: None,
             sequence_num: 0,
             known: BTreeSet::new(),
             status: None,
@@ -76,11 +85,16 @@ impl Bridge {
         self.known =
             self.cluster.iter().filter(|(_, it)| is_managed(it)).map(|(name, _)| name.clone()).collect();
         (self.starts, self.sequence_num, self.status, self.owes_state) = (self.starts + 1, 0, None, true);
+        self.renamed = None;
+    }
+
+    pub(super) fn instance_uid(&self) -> InstanceUid {
+        self.renamed.unwrap_or(uid(self.starts))
     }
 
     /// Its path in the API.
     pub(super) fn path(&self) -> String {
-        format!("/agents/{}", uid(self.starts))
+        format!("/agents/{}", self.instance_uid())
     }
 
     /// `NAMESPACE/NAME=IMAGE` for each resource.
@@ -99,6 +113,9 @@ impl Bridge {
             let mut resource = resource.clone();
             (resource["metadata"]["resourceVersion"], resource["status"]) =
                 (json!("1"), json!({ "version": "1" }));
+            if let Some(id) = self.id {
+                resource["metadata"]["uid"] = json!(format!("{id}/{name}"));
+            }
             let (body, content_type) = (resource.to_string().into(), "yaml".to_owned());
             (name.clone(), wire::AgentConfigFile { body, content_type, ..Default::default() })
         };
@@ -107,7 +124,7 @@ impl Bridge {
         let has_config = std::mem::take(&mut self.owes_config) || is_full;
         self.sequence_num += 1;
         AgentToServer {
-            instance_uid: uid(self.starts).to_bytes(),
+            instance_uid: self.instance_uid().to_bytes(),
             sequence_num: self.sequence_num - 1,
             capabilities: self.capabilities,
             agent_description: is_full.then(|| wire::AgentDescription {
@@ -118,6 +135,7 @@ impl Bridge {
                 non_identifying_attributes: vec![
                     attribute("opentelemetry.io/opamp.bridge.mode", "operator"),
                     attribute("host.name", &format!("bridge-{}", self.starts)),
+                    attribute("k8s.cluster.name", self.name.unwrap_or_default()),
                 ],
             }),
             health: Some(wire::ComponentHealth {
@@ -147,6 +165,9 @@ impl Bridge {
 
     pub(super) fn receive(&mut self, message: wire::ServerToAgent) {
         self.owes_state = message.flags & wire::ServerToAgentFlags::ReportFullState as u64 != 0;
+        if let Some(new) = message.agent_identification {
+            self.renamed = Some(InstanceUid::try_from_slice(&new.new_instance_uid).unwrap());
+        }
         let Some(offer) = message.remote_config else { return };
         self.offers += 1;
         if self.status.as_ref().is_some_and(|status| status.last_remote_config_hash == offer.config_hash) {

@@ -1,14 +1,20 @@
 //! /api/v1/agents: the inventory.
 
-use api::agents::{AgentDetail, AgentPage, AgentQuery as AgentParameters, AttributeKeyQuery, AttributeKeys};
+use std::time::Duration;
+
+use api::agents::{
+    AgentDetail, AgentPage, AgentQuery as AgentParameters, AttributeKeyQuery, AttributeKeys, ForgetAgents,
+    ForgottenAgents,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::{ConfigState, Role, Selector};
 use opamp_proto::InstanceUid;
+use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathPart};
 use store::{AgentQuery, AgentSort, Forgotten, HealthFilter, SortKey};
 
 use crate::context::Context;
@@ -137,7 +143,6 @@ pub(super) async fn forget(
     let uid = instance_uid(&uid)?;
     match context.fleet.forget(uid, caller.entry("agent.forget", format!("agent/{uid}"))).await? {
         Forgotten::Done => {
-            context.configs.forget_labels(&[uid]).await;
             tracing::info!(agent = %uid, user = %caller.name(), "agent {uid} removed");
             Ok(StatusCode::NO_CONTENT)
         }
@@ -146,6 +151,29 @@ pub(super) async fn forget(
         )),
         Forgotten::Unknown => Err(unknown(uid)),
     }
+}
+
+/// Removes disconnected agents, with their labels and pins. Requires the operator role.
+#[utoipa::path(post, path = "/agents/forget", operation_id = "forget_agents", tag = "agents",
+    request_body = ForgetAgents,
+    responses((status = OK, description = "The agents that were removed.", body = ForgottenAgents)))]
+pub(super) async fn forget_many(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(which): Body<ForgetAgents>,
+) -> Result<Json<ForgottenAgents>, ApiError> {
+    caller.require(Role::Operator)?;
+    let uids = crate::targets::resolve(&context.store, which.agents, which.selector, true).await?;
+    let before = match which.disconnected_seconds.min(u32::MAX.into()) {
+        0 => model::UnixMillis(i64::MAX),
+        seconds => clock::now().before(Duration::from_secs(seconds)),
+    };
+    let entry = (!which.dry_run).then(|| caller.entry("agent.forget", "agents"));
+    let gone = context.fleet.forget_all(&uids, before, entry).await?;
+    let mut outcome = ForgottenAgents::default();
+    outcome.kept = (uids.len() - gone.len()) as u64;
+    outcome.forgotten = gone.iter().map(ToString::to_string).collect();
+    Ok(Json(outcome))
 }
 
 pub(super) fn unknown(uid: InstanceUid) -> ApiError {

@@ -3,7 +3,7 @@
 //! [`super::assignments`].
 
 use agent_config::redact::redact_file;
-use agent_config::{ConfigFiles, diff};
+use agent_config::{ConfigFiles, bridge, diff};
 use api::configs::{
     ConfigDetail, ConfigImport, ConfigPage, ConfigPatch, ConfigQuery, Diff, DiffQuery, File, NewConfig,
     NewFile, NewRevision, Revision, RevisionList,
@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::Role;
 use opamp_proto::Part;
-use opamp_proto::wire::{EffectiveConfig, Message as _};
+use opamp_proto::wire::{AgentDescription, EffectiveConfig, Message as _};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -82,6 +82,16 @@ pub(super) async fn import(
     let effective = found.parts.get(Part::EffectiveConfig).cloned();
     let effective = effective.and_then(|bytes| EffectiveConfig::decode(bytes).ok());
     let mut files = effective.and_then(|config| config.config_map).unwrap_or_default().config_map;
+    let description =
+        found.parts.get(Part::Description).and_then(|it| AgentDescription::decode(it.clone()).ok());
+    if description.is_some_and(|it| bridge::is_bridge(&it.into())) {
+        files = aside(move || bridge::resource::import(&files)).await?;
+        if files.is_empty() {
+            return Err(ApiError::conflict(
+                "the Bridge reports no managed resource; label one opentelemetry.io/opamp-managed=true and restart the Bridge",
+            ));
+        }
+    }
     if files.is_empty() {
         return Err(ApiError::conflict("the agent has not reported an effective configuration"));
     }

@@ -1,5 +1,6 @@
 //! Files that are not kept: checked before they are, and told apart. Also what makes files fit to be kept.
 
+use agent_config::bridge::resource::normalize;
 use agent_config::{ConfigFile, ConfigFiles, check, diff};
 use api::configs::{Check, CheckRequest, ConfigProblem, Diff, Draft, DraftDiff, NewFile};
 use axum::Json;
@@ -115,7 +116,7 @@ pub(super) async fn aside<T: Send + 'static>(
 
 fn files(files: Vec<NewFile>) -> Result<ConfigFiles, agent_config::InvalidFiles> {
     ConfigFiles::try_new(
-        files.into_iter().map(|file| ConfigFile::new(file.name, file.content_type, file.body)),
+        files.into_iter().map(|file| normalize(ConfigFile::new(file.name, file.content_type, file.body))),
     )
 }
 

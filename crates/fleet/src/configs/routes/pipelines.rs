@@ -73,7 +73,11 @@ fn json(
     let word = |mark: Option<Mark>| mark.map(|mark| mark.as_str().to_owned());
     let pipeline = |one: &graph::Pipeline| {
         let signal = one.name.split('/').next().unwrap_or_default();
-        let health = child(health, "pipeline", &one.name);
+        // A Bridge reports the health of each resource, and nothing about its components.
+        let health = match &one.resource {
+            Some(resource) => health.and_then(|root| root.component_health_map.get(resource)),
+            None => child(health, "pipeline", &one.name),
+        };
         let node = |Component { id, area, mark }: &Component| PipelineNode {
             id: id.clone(),
             kind: area.as_str().to_owned(),
@@ -86,7 +90,7 @@ fn json(
         let [receivers, processors, exporters] =
             one.lists.each_ref().map(|list| list.iter().map(node).collect());
         Pipeline {
-            name: one.name.clone(),
+            name: one.resource.as_ref().map_or_else(|| one.name.clone(), |it| format!("{it}: {}", one.name)),
             signal: signal.to_owned(),
             change: word(one.mark),
             health: health.map(health_json),

@@ -1,0 +1,49 @@
+//! The Bridge in standalone mode: one agent for each workload, whose files are keys of ConfigMaps. It refuses a file name
+//! that it was not set up with, and an offer that lacks one, but only after it has applied the other files.
+
+use model::Attributes;
+use opamp_proto::wire::AgentConfigFile;
+
+use super::{Files, MODE};
+use crate::{document, yaml};
+
+/// Whether an agent is a workload of a Bridge in standalone mode.
+pub fn is_workload(attributes: &Attributes) -> bool {
+    attributes.get(MODE).is_some_and(|value| value.text_is("standalone"))
+}
+
+/// The files that give `wanted` to a workload which has the `reported` ones. A workload with one file gets all of `wanted`
+/// merged into that. `None` if `wanted` configures nothing, since a ConfigMap cannot be taken back.
+///
+/// # Errors
+/// The names cannot be matched, or files cannot be merged.
+pub fn offer(mut wanted: Files, reported: &Files) -> Result<Option<Files>, String> {
+    wanted.retain(|_, file| yaml::parse(&file.body).map_or(true, |root| root.is_some()));
+    let Some(unknown) = wanted.keys().find(|name| !reported.contains_key(*name)) else {
+        return Ok((!wanted.is_empty()).then(|| reported.clone().into_iter().chain(wanted).collect()));
+    };
+    let names: Vec<_> = reported.keys().collect();
+    let [name] = names[..] else {
+        return Err(format!("the workload has no file {unknown:?}; name each file after one of {names:?}"));
+    };
+    let file = match wanted.first_key_value() {
+        Some((_, file)) if wanted.len() == 1 => file.clone(),
+        _ => merged(wanted)?,
+    };
+    Ok(Some([(name.clone(), file)].into()))
+}
+
+fn merged(mut files: Files) -> Result<AgentConfigFile, String> {
+    let unnamed = files.remove_entry("");
+    let parse = |(name, file): (String, AgentConfigFile)| {
+        yaml::parse(&file.body)
+            .map_err(|_| format!("the workload takes one file, and {name:?} is not a YAML map"))
+    };
+    let roots = files.into_iter().chain(unnamed).map(parse).collect::<Result<Vec<_>, _>>()?;
+    let body = document::merge(roots.into_iter().flatten()).map(|root| yaml::print(&root)).transpose()?;
+    Ok(AgentConfigFile {
+        body: body.unwrap_or_default().into(),
+        content_type: "text/yaml".into(),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,44 @@
+//! Brings the labels that agents got from their enrolment token into the plan, before anything is decided about them.
+
+use std::sync::Mutex;
+
+use opamp_proto::InstanceUid;
+use server_base::lock;
+use store::StoreError;
+
+use super::{Configs, Plan};
+use crate::peers::{Notice, wrap};
+
+impl Configs {
+    /// Returns when the plan has an agent's stored labels. Agents that wait in `queue` together share one copy of the plan.
+    pub(crate) async fn admit_labels(
+        &self,
+        queue: &Mutex<Vec<InstanceUid>>,
+        uid: InstanceUid,
+    ) -> Result<(), StoreError> {
+        lock(queue).push(uid);
+        let _changing = self.changing.lock().await;
+        // They stay queued until it is done: this call may fail, or be cancelled with its connection.
+        let uids = lock(queue).clone();
+        if !uids.is_empty() {
+            self.read_labels(uids.clone()).await?;
+            lock(queue).drain(..uids.len());
+            self.peers.publish(Notice::Labels(wrap(uids)));
+        }
+        Ok(())
+    }
+
+    /// The same for agents that another server admitted.
+    pub(crate) async fn adopt_labels(&self, uids: Vec<InstanceUid>) -> Result<(), StoreError> {
+        let _changing = self.changing.lock().await;
+        self.read_labels(uids).await
+    }
+
+    async fn read_labels(&self, uids: Vec<InstanceUid>) -> Result<(), StoreError> {
+        let labels = self.store.labels_of(uids).await?;
+        let mut next = Plan::clone(&self.plan());
+        next.label(labels);
+        self.install_plan(next);
+        Ok(())
+    }
+}
