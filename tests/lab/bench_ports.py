@@ -1,9 +1,11 @@
-"""Throughput of a published port as a ratio to `docker run -p`, from a client on the wire. Run by `tests/lab/bench`.
+"""Throughput of a published port as a ratio to `docker run -p`, from a client on the wire, and of a stable service
+address as a ratio to a direct connection. Run by `tests/lab/bench`.
 
 One thread drives both ends. Short rounds alternate between the two ports, so that other load affects both alike."""
 
 import contextlib
 import os
+import socket
 import statistics
 import sys
 import time
@@ -11,18 +13,20 @@ from collections.abc import Callable
 
 import sockets
 from grounds import OneHost
-from world import World
+from world import World, check
 
 OURS, DOCKERS, INNER = 8081, 8082, 5001
 TARGET = 0.9
 BYTES, CONNECTIONS = 8 << 20, 20
-PROJECT = f"services: {{sink: {{image: 'lab/busybox:1', command: [sleep, '3600'], ports: ['{OURS}:{INNER}']}}}}"
+PROJECT = f"""services:
+  sink: {{image: 'lab/busybox:1', command: [sleep, '3600'], ports: ['{OURS}:{INNER}']}}
+  client: {{image: 'lab/busybox:1', command: [sleep, '3600']}}
+"""
 
 
 class Port:
-    def __init__(self, ground: OneHost, container: str, port: int) -> None:
-        self.wire, self.address = ground.lab.wire.path, (ground.host.ip, port)
-        self.server = sockets.listen(sockets.namespace_of(ground.host, ground.host.engine.inspect(container)), INNER)
+    def __init__(self, client: str, address: tuple[str, int], server: socket.socket) -> None:
+        self.wire, self.address, self.server = client, address, server
 
     def throughput(self) -> float:
         """Gbit/s from the container to the client."""
@@ -60,17 +64,31 @@ def compare(name: str, measure: Callable[[Port], float], ports: list[Port], roun
     return ratio
 
 
+def table(title: str, baseline: str, ports: list[Port], rounds: int) -> None:
+    print(f"| {title}, {rounds} paired rounds | Muster | {baseline} | ratio |\n|---|--:|--:|--:|")
+    ratio = compare("TCP throughput, Gbit/s", Port.throughput, ports, rounds)
+    compare("TCP connections per second", Port.connections, ports, rounds)
+    print(f"\nthroughput target, ratio >= {TARGET}: {'met' if ratio >= TARGET else 'MISSED'}\n")
+
+
 def main() -> None:
     engine, rounds = os.environ["LAB_ENGINE"], 20 if "--quick" in sys.argv else 400
     with World("bench") as world:
         ground = OneHost(world, engine)
         ground.plane.deployed("bench", PROJECT)
         ground.host.run("docker", "run", "-d", "--name", "baseline", "-p", f"{DOCKERS}:{INNER}", "lab/busybox:1", "sleep", "3600")
-        ports = [Port(ground, ground.one("bench", "sink")["Id"], OURS), Port(ground, "baseline", DOCKERS)]
-        print(f"| published port, engine {engine}, {rounds} paired rounds | Muster | docker run -p | ratio |\n|---|--:|--:|--:|")
-        ratio = compare("TCP throughput, Gbit/s", Port.throughput, ports, rounds)
-        compare("TCP connections per second", Port.connections, ports, rounds)
-        print(f"\nthroughput target, ratio >= {TARGET}: {'met' if ratio >= TARGET else 'MISSED'}")
+        host, wire, sink = ground.host, ground.lab.wire.path, ground.one("bench", "sink")
+        ours, dockers = (sockets.listen(sockets.namespace_of(host, it), INNER) for it in (sink, host.engine.inspect("baseline")))
+        ports = [Port(wire, (host.ip, OURS), ours), Port(wire, (host.ip, DOCKERS), dockers)]
+        table(f"published port, engine {engine}", "docker run -p", ports, rounds)
+        client = sockets.namespace_of(host, ground.one("bench", "client"))
+        stable = ground.inside("bench", "client", "nslookup", "-type=a", "sink.").split()[-1]
+        [direct] = (it["IPAddress"] for it in sink["NetworkSettings"]["Networks"].values())
+        check(stable != direct, "the service has no stable address")
+        for bridged in "01":
+            host.run("sysctl", "-w", f"net.bridge.bridge-nf-call-iptables={bridged}")
+            ports = [Port(client, (address, INNER), ours) for address in (stable, direct)]
+            table(f"stable address, bridge-nf-call-iptables={bridged}", "direct", ports, rounds)
 
 
 if __name__ == "__main__":

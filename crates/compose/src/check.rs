@@ -40,7 +40,8 @@ pub(super) fn project(
     known.networks.entry(DEFAULT.to_owned()).or_insert(default);
     fixed_addresses(&on, &known, problems);
     let mut list = Vec::new();
-    for Read { name, at, mut spec, allow_host_paths, explicit_order, .. } in services.into_values().flatten()
+    for Read { name, at, mut spec, allow_host_paths, explicit_order, restart_with, .. } in
+        services.into_values().flatten()
     {
         // What is not required and not there is no dependency.
         spec.depends_on.retain(|dependency| used.services.contains(&dependency.service));
@@ -57,6 +58,7 @@ pub(super) fn project(
             build: None,
             allow_host_paths,
             explicit_order,
+            restart_with,
             file: problems.file_name(at.place),
             line: at.place.line,
         });

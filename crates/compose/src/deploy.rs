@@ -10,12 +10,17 @@ use super::{MAX_SERVICES, engine, keys, security};
 
 /// `deploy:`
 pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
-    const KNOWN: [&str; 6] =
-        ["mode", "replicas", "resources", "restart_policy", "update_config", "placement"];
+    const KNOWN: [&str; 7] =
+        ["mode", "endpoint_mode", "replicas", "resources", "restart_policy", "update_config", "placement"];
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "mode" => mode(&value, draft, problems),
+            "endpoint_mode" => match value.text(problems).as_deref() {
+                Some("dnsrr") => draft.placement.direct_addresses = true,
+                Some("vip" | "") | None => {}
+                Some(other) => problems.warn(&value, format!("ignored {}; use vip or dnsrr", shown(other))),
+            },
             "replicas" => replicas(&value, draft, problems),
             "resources" => resources(&value, draft, problems),
             "restart_policy" => {
@@ -207,7 +212,8 @@ pub(super) fn depends_on(at: &At, draft: &mut Draft, problems: &mut Problems<'_>
                 "required" => is_required = value.boolean(problems).unwrap_or(true),
                 "restart" if value.is_off() => {}
                 "restart" => {
-                    problems.warn(&value, "a service is not restarted when a dependency is updated");
+                    let restarts = value.boolean(problems).unwrap_or(false);
+                    draft.restart_with.extend(restarts.then(|| service.clone()));
                 }
                 _ => unsupported(&value, &key, &[], &["condition", "required", "restart"], problems),
             }

@@ -41,7 +41,6 @@ pub(super) const TOP: Table =
 
 /// Keys of `deploy:`.
 pub(super) const DEPLOY: Table = &[
-    ("endpoint_mode", Harmless("service names always resolve to replica addresses (DNS round robin)")),
     ("labels", Harmless("service labels are not stored; use the service's labels: for container labels")),
     ("rollback_config", Harmless("a failed update keeps the old replicas, so there is nothing to roll back")),
 ];

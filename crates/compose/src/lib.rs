@@ -146,6 +146,8 @@ pub struct Service {
     pub allow_host_paths: bool,
     /// Whether its update order is fixed. Otherwise it is [`ServiceSpec::default_order`].
     pub explicit_order: bool,
+    /// The dependencies whose update restarts it (`depends_on.restart`).
+    pub restart_with: Vec<String>,
     /// The file that names it last.
     pub file: String,
     /// Where, from 1.

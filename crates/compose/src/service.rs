@@ -62,6 +62,7 @@ pub(super) struct Draft {
     pub(super) restart: Option<Restart>,
     pub(super) agent_health: Option<(Health, At)>,
     pub(super) depends_on: Vec<Dependency>,
+    pub(super) restart_with: Vec<String>,
     pub(super) uses: Vec<Use>,
 }
 
@@ -72,6 +73,7 @@ pub(super) struct Read {
     pub(super) spec: ServiceSpec,
     pub(super) allow_host_paths: bool,
     pub(super) explicit_order: bool,
+    pub(super) restart_with: Vec<String>,
     pub(super) uses: Vec<Use>,
     pub(super) ports: Vec<(Port, At)>,
 }
@@ -102,6 +104,7 @@ pub(super) fn service(
         restart: None,
         agent_health: None,
         depends_on: Vec::new(),
+        restart_with: Vec::new(),
         uses: Vec::new(),
     };
     let mut mounts = Mounts::default();
@@ -244,6 +247,7 @@ fn finished(
         uses: draft.uses,
         ports,
         explicit_order,
+        restart_with: draft.restart_with,
         allow_host_paths: false,
     }
 }

@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use host_drivers::bridges::ensure_addresses;
 use host_drivers::docker::events::Hint;
 use host_drivers::netd;
-use host_drivers::nft::{Drift, Ensured, Iptables, Nft, Program, UdpRoutes};
+use host_drivers::nft::{Drift, Ensured, Iptables, Nft, Program, UdpRoutes, has_table};
 use host_proto::desired::{DesiredState, Section};
 use host_proto::message::{HostLogLevel, HostLogSource, NetSelftest};
 use host_proto::report::{ItemResult, ItemState};
@@ -30,6 +31,8 @@ const START_WITHIN: Duration = Duration::from_secs(5);
 const START_PAUSE: Duration = Duration::from_millis(100);
 /// One that ends again and again is started so often at most.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How often to check that the table exists. DNS and stable addresses do not work without it.
+const TABLE_CHECK: Duration = Duration::from_millis(250);
 
 /// The owner of both.
 pub(crate) struct Net {
@@ -51,6 +54,8 @@ pub(crate) struct Net {
     given: Option<(netd::Config, u32)>,
     /// Whether an outdated netd was told to exit.
     replaced_netd: bool,
+    /// The port on which the running netd serves DNS.
+    dns_port: u16,
     log: HostLog,
     pub(crate) selftest: NetSelftest,
     /// Why netd did not take what it is to serve the last time.
@@ -72,14 +77,24 @@ impl Net {
             command: options.netd_command.clone(),
             given: None,
             replaced_netd: false,
+            dns_port: netd::DNS_PORT,
             log,
             selftest: NetSelftest { docker_firewall_ok: true, ..NetSelftest::default() },
             down: None,
         }
     }
 
-    /// Has the owner of the host look as soon as netd has ended: what it carried is refused until it runs again.
+    /// Has the owner of the host look as soon as netd has ended or the table is gone.
     pub(crate) fn watch(&self, hints: mpsc::Sender<Hint>) {
+        let flushed = hints.clone();
+        tokio::spawn(async move {
+            let mut existed = false;
+            while tokio::time::timeout(TABLE_CHECK, flushed.closed()).await.is_err() {
+                if std::mem::replace(&mut existed, has_table(firewall::TABLE)) && !existed {
+                    let _ = flushed.send(Hint::default()).await;
+                }
+            }
+        });
         let client = self.client.clone();
         tokio::spawn(async move {
             loop {
@@ -102,14 +117,18 @@ impl Net {
             && let Ok(status) = self.client.status().await
         {
             self.note_bound(&status.items);
+            self.note_netd(&status);
         }
         // Without the accept rules translated packets would be dropped, so netd proxies everything.
-        let blocked = self.open_iptables(state).await;
+        let blocked = match self.open_iptables(state).await {
+            None => self.closed_by_docker(state).await,
+            blocked => blocked,
+        };
         let ports =
             state.filter(|_| blocked.is_none()).map(|state| self.facts.published(state)).unwrap_or_default();
         let (ruleset, refused) = match state {
             Some(state) => {
-                let compiled = firewall::compile_with_ports(state, self.range, &ports);
+                let compiled = firewall::compile_with_ports(state, self.range, &ports, self.dns_port);
                 (compiled.ruleset, compiled.refused)
             }
             None => (firewall::closed(self.range), Vec::new()),
@@ -128,6 +147,8 @@ impl Net {
             }
         }
         if let Some(state) = state {
+            // `serve` reports a failure.
+            let _ = ensure_addresses(state).await;
             self.delete_stale_flows(state, ports).await;
         }
         let result = |refused: firewall::Refused| ItemResult {
@@ -142,6 +163,10 @@ impl Net {
         Ok(refused.into_iter().map(result).chain(blocked).collect())
     }
 
+    fn note_netd(&mut self, status: &netd::Status) {
+        self.dns_port = if status.service_addresses { netd::DNS_PORT } else { 53 };
+    }
+
     fn note_bound(&mut self, items: &[netd::ItemStatus]) {
         let bound = items.iter().filter(|item| item.section == Section::Routes && item.error.is_none());
         self.facts.bound = bound.map(|item| item.id.clone()).collect();
@@ -149,6 +174,8 @@ impl Net {
 
     /// Before anything is stopped: nothing leads to it any more. What else there is to say is said by [`Net::serve`].
     pub(crate) async fn lead_away(&mut self, state: &DesiredState) {
+        // A bridge may be new. `serve` reports a failure.
+        let _ = ensure_addresses(state).await;
         let config = netd::Config::of(state, self.range);
         let config = match &self.given {
             Some((before, _)) => config.while_leaving(before),
@@ -162,6 +189,9 @@ impl Net {
     /// Has netd serve the names and ports of a state, and tells what it cannot. Asks it only how it stands when it has
     /// this already.
     pub(crate) async fn serve(&mut self, state: &DesiredState) -> Vec<ItemResult> {
+        let unaddressed = ensure_addresses(state).await.err().map(|error| {
+            failed(Section::Dns, "service_addresses", "stable service addresses", &error.to_string())
+        });
         let config = netd::Config::of(state, self.range);
         let given = self.give(config).await;
         self.down = given.as_ref().err().cloned();
@@ -177,7 +207,7 @@ impl Net {
         self.note_bound(&items);
         let failure =
             |item: &netd::ItemStatus| Some(failed(item.section, &item.id, &item.name, item.error.as_ref()?));
-        let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).collect();
+        let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).chain(unaddressed).collect();
         self.down = self.firewall(Some(state)).await.err();
         failures.extend(self.check_docker_rules(state).await);
         failures
@@ -189,6 +219,7 @@ impl Net {
             Err(netd::ClientError::NotRunning { .. }) if self.command.is_some() => self.start().await?,
             Err(error) => return Err(chain(&error)),
         };
+        self.note_netd(&status);
         // A netd from before the mesh ignores what it does not know. Its unit, or the next pass, starts this binary.
         if status.mesh.is_none()
             && (config.mesh.is_some() || config.ingress.is_some())

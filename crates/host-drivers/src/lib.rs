@@ -2,6 +2,7 @@
 //! It observes and does what `reconcile` decides; it decides nothing.
 
 pub mod blocks;
+pub mod bridges;
 pub mod dns;
 pub mod docker;
 pub mod facts;

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
 pub(crate) use interface::BLACKHOLE;
+pub(crate) use interface::io_error;
 pub use interface::remove;
 use tunnel::Tunnel;
 

@@ -12,7 +12,7 @@ mod wire;
 
 pub use client::{Client, ClientError};
 pub(crate) use config::protocol;
-pub use config::{Config, Network};
+pub use config::{Config, DNS_PORT, Network};
 pub use item::ItemStatus;
 pub use serve::{NetdError, Options, run, serve};
 pub use wire::Status;

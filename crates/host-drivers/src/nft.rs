@@ -17,7 +17,8 @@ use reconcile::firewall::{Ruleset, TABLE};
 use sha2::{Digest, Sha256};
 
 pub use conntrack::{UdpRoutes, delete_closed_connections};
-pub use docker::{Backend, DockerFirewall};
+pub use docker::{Backend, DockerFirewall, docker_uses_nftables};
+pub use generation::has_table;
 pub use iptables::Iptables;
 pub use program::{NftError, Program};
 
@@ -113,6 +114,14 @@ impl Nft {
     /// When nft cannot be run or refuses.
     pub async fn docker_firewall(&mut self) -> Result<DockerFirewall, NftError> {
         self.docker.look(&self.program).await
+    }
+
+    /// Our bridges into which Docker's nftables backend drops forwarded packets. No rule of ours overrides that.
+    ///
+    /// # Errors
+    /// When nft cannot be run or refuses.
+    pub async fn bridges_closed_by_docker(&mut self) -> Result<Vec<String>, NftError> {
+        self.docker.closed_bridges(&self.program).await
     }
 
     /// Writes the table and keeps how nft prints it. One batch raises the kernel's number by one; any other step means

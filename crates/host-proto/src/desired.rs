@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use ingress::{Acme, AcmeOrder, Domain, HttpRoute, Ingress};
 pub use net::{
     Action, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule, Network, Peer,
-    PortRange, Protocol, RecordType, Route, RouteKind, Upstream, Where,
+    PortRange, Protocol, RecordType, Route, RouteKind, SERVICE_ADDRESSES, ServiceAddress, Upstream, Where,
 };
 pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone};
 pub use registry::registry_of;

@@ -94,7 +94,25 @@ pub fn with_unclaimed(
         }
     }
     state.dns.records.retain(|record| !record.values.is_empty());
+    keep_service_addresses(&mut state, unclaimed);
     Adopted { state, unclaimed: ids }
+}
+
+/// A stable address of both states leads to the replicas of both, as far as names do.
+fn keep_service_addresses(state: &mut DesiredState, unclaimed: &DesiredState) {
+    let named: BTreeSet<_> = state.dns.records.iter().flat_map(|it| &it.values).map(|it| it.ip).collect();
+    let all = &mut state.dns.service_addresses;
+    for other in &unclaimed.dns.service_addresses {
+        match all.iter_mut().find(|it| it.ip == other.ip) {
+            Some(same) if same.service_id == other.service_id => {
+                beside(&mut same.backends, other.backends.clone(), |a, b| a == b);
+                beside(&mut same.replicas, other.replicas.clone(), |a, b| a == b);
+            }
+            None if other.backends.iter().any(|ip| named.contains(&(*ip).into())) => all.push(other.clone()),
+            _ => {}
+        }
+    }
+    all.iter_mut().for_each(|it| it.backends.retain(|ip| named.contains(&(*ip).into())));
 }
 
 /// Blocks of addresses that a server which does not name these networks has to keep off. They are counted among those that

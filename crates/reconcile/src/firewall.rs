@@ -9,6 +9,7 @@ mod explicit;
 mod mesh;
 mod ports;
 mod ruleset;
+mod services;
 
 use host_proto::desired::{DesiredState, Egress, Network};
 use host_proto::id::RuleId;
@@ -16,6 +17,7 @@ use host_proto::id::RuleId;
 pub use block::{BadBlock, Block, Subnet};
 pub use ports::{PortFacts, PublishedPort};
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
+pub use services::service_addresses;
 
 use ruleset::{Chains, Zone};
 
@@ -50,20 +52,30 @@ pub struct Refused {
 /// - The rules of the state come before these, in their order; the first that fits decides.
 /// - What belongs to a connection that was accepted once goes on, but for what a network began that is closed now.
 pub fn compile(state: &DesiredState, range: Subnet) -> Compiled {
-    compile_with_ports(state, range, &[])
+    compile_with_ports(state, range, &[], 53)
 }
 
 /// [`compile`] with DNAT rules for published ports. Networks with `egress: allow` may connect to those ports too.
-pub fn compile_with_ports(state: &DesiredState, range: Subnet, ports: &[PublishedPort]) -> Compiled {
+/// Queries to port 53 of a gateway are redirected to `dns_port`.
+pub fn compile_with_ports(
+    state: &DesiredState,
+    range: Subnet,
+    ports: &[PublishedPort],
+    dns_port: u16,
+) -> Compiled {
     let mut refused = Vec::new();
     let mut zones: Vec<Zone> = Vec::new();
     for network in &state.networks {
-        match zone(network, &zones) {
+        match zone(network, &zones, dns_port) {
             Ok(zone) => zones.push(zone),
             Err(reason) => refused.push(Refused { id: network.id.to_string(), reason }),
         }
     }
-    let mut chains = Chains { mesh: mesh::chains(state, &zones), ..Chains::default() };
+    let mut chains = Chains {
+        mesh: mesh::chains(state, &zones),
+        services: services::chains(state, &zones),
+        ..Chains::default()
+    };
     for rule in &state.firewall {
         if let Err(reason) = explicit::add(rule, &zones, &mut chains) {
             refused.push(refusal(&rule.id, reason));
@@ -81,7 +93,7 @@ fn refusal(id: &RuleId, reason: String) -> Refused {
     Refused { id: id.to_string(), reason }
 }
 
-fn zone(network: &Network, known: &[Zone]) -> Result<Zone, String> {
+fn zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String> {
     let subnet: Subnet = network.subnet.parse().map_err(|bad: BadBlock| bad.to_string())?;
     if !ruleset::is_bridge(&network.bridge) {
         return Err(format!(
@@ -102,6 +114,7 @@ fn zone(network: &Network, known: &[Zone]) -> Result<Zone, String> {
         gateway: network.gateway,
         world: network.egress == Egress::Allow,
         names: network.internal_dns,
+        dns_port,
     })
 }
 

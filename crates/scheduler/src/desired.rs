@@ -150,6 +150,7 @@ fn add_project(
     }
     routes::add(project, world.host, state, removals);
     names::add(project, &running, &mut state.dns.records);
+    crate::stable::add(project, &world.host.id, &running, |it| Some(it.ip), &mut state.dns.service_addresses);
 }
 
 fn content(world: &HostWorld<'_>, wanted: &replicas::FileUse) -> Option<File> {

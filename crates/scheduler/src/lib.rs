@@ -27,6 +27,7 @@ pub mod restore;
 pub mod room;
 pub mod size;
 pub mod spread;
+pub mod stable;
 pub mod step;
 pub mod storage;
 pub mod words;

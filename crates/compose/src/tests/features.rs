@@ -57,6 +57,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
             line: 2,
             allow_host_paths: false,
             explicit_order: false,
+            restart_with: Vec::new(),
             build: None,
         }
     );
@@ -356,6 +357,7 @@ fn placement_is_a_host_a_selector_or_a_spread() {
     let expected = Placement {
         keep_replacement: false,
         share_volumes: false,
+        direct_addresses: false,
         host: Some("north-1".to_owned()),
         selector: Some("disk=ssd".to_owned()),
         spread: Some(Spread::Label("zone".to_owned())),

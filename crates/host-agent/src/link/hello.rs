@@ -13,6 +13,7 @@ use crate::options::Options;
 
 /// How long the first look at the engine is waited for: the server wants the hello within five seconds.
 const FIRST_LOOK: Duration = Duration::from_millis(2500);
+const NETD_ANSWER: Duration = Duration::from_millis(500);
 
 /// What does not change while the agent runs.
 #[derive(Debug, Clone)]
@@ -41,6 +42,10 @@ impl Machine {
         let replicas = snapshot.replicas.unwrap_or_default();
         let ours = replicas.iter().filter(|replica| replica.container_id.is_some()).count() as u64;
         let foreign = u32::try_from(snapshot.containers.saturating_sub(ours)).unwrap_or(u32::MAX);
+        // netd is not restarted by an upgrade. One that is not running starts from this binary.
+        let netd = host_drivers::netd::Client::new(self.options.netd_socket());
+        let status = tokio::time::timeout(NETD_ANSWER, netd.status()).await;
+        let is_current = !matches!(status, Ok(Ok(status)) if !status.service_addresses);
         Hello {
             protocol: ProtocolVersion::CURRENT,
             features: [
@@ -55,8 +60,10 @@ impl Machine {
                 "upgrade",
                 host_proto::task::backup::XATTRS,
             ]
+            .into_iter()
+            .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))
             .map(str::to_owned)
-            .to_vec(),
+            .collect(),
             agent: AgentBuild {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 arch: std::env::consts::ARCH.to_owned(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use host_drivers::nft::{Backend, DockerFirewall, NftError, UdpRoutes, delete_closed_connections};
 use host_proto::desired::{DesiredState, Protocol, Section};
 use host_proto::report::{HealthState, ItemResult};
-use reconcile::firewall::PublishedPort;
+use reconcile::firewall::{PublishedPort, service_addresses};
 use reconcile::{Actual, Container, ContainerState};
 use tokio::sync::oneshot;
 
@@ -79,14 +79,33 @@ impl Net {
         Some(failed(Section::Firewall, "iptables", "iptables", &error))
     }
 
+    /// Reports networks that were created before Docker was switched to its nftables backend.
+    pub(super) async fn closed_by_docker(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
+        let closed = self.nft.bridges_closed_by_docker().await.ok()?;
+        let names = state?.networks.iter().filter(|it| closed.contains(&it.bridge));
+        let names = names.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+        let error = format!(
+            "it drops packets for {names}, so other hosts cannot reach them and published ports are proxied; \
+             set Docker's firewall-backend to iptables, or rename these networks and deploy again"
+        );
+        (!names.is_empty())
+            .then(|| failed(Section::Firewall, "docker_nftables", "Docker's nftables backend", &error))
+    }
+
     /// Cleans up conntrack after UDP ports, their backends or the running containers have changed.
     pub(super) async fn delete_stale_flows(&mut self, state: &DesiredState, mut ports: Vec<PublishedPort>) {
         let Some(running) = self.running.clone() else { return };
         ports.retain(|port| port.protocol == Protocol::Udp);
         let subnets = state.networks.iter().filter_map(|network| network.subnet.parse().ok());
-        let routes = UdpRoutes { ports, subnets: subnets.chain([self.range]).collect(), running };
+        let services = service_addresses(state).map(|it| (it.ip, it.backends.clone())).collect();
+        let routes = UdpRoutes { ports, services, subnets: subnets.chain([self.range]).collect(), running };
         let is_clean = match &self.udp {
-            Some(before) => *before == routes || (before.ports.is_empty() && routes.ports.is_empty()),
+            Some(before) => {
+                *before == routes
+                    || (before.ports.is_empty()
+                        && routes.ports.is_empty()
+                        && before.services == routes.services)
+            }
             None => state.networks.is_empty(),
         };
         if is_clean {
@@ -100,13 +119,14 @@ impl Net {
         }
     }
 
-    /// Before containers stop, deletes the closed connections of those that no port leads to any more.
+    /// Before containers stop, deletes the closed connections of those that no port or stable address leads to any more.
     pub(crate) async fn forget_former_backends(&self, state: &DesiredState) {
         let ports = self.facts.published(state);
-        let Some(mut former) = self.running.clone().filter(|_| !ports.is_empty()) else { return };
-        for backend in ports.iter().flat_map(|port| &port.backends) {
-            former.remove(backend.ip());
-        }
+        let mut backends: Vec<_> = service_addresses(state).flat_map(|it| &it.backends).copied().collect();
+        let is_translated = !ports.is_empty() || !state.dns.service_addresses.is_empty();
+        let Some(mut former) = self.running.clone().filter(|_| is_translated) else { return };
+        backends.extend(ports.iter().flat_map(|port| &port.backends).map(|it| *it.ip()));
+        former.retain(|it| !backends.contains(it));
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || delete_closed_connections(&former)).await
         {
             self.warn(&format!("cannot clean up conntrack before stopping a replica: {error}"));

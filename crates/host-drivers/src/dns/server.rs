@@ -34,7 +34,7 @@ const SILENT: Duration = Duration::from_secs(10);
 /// The name server of a host.
 #[derive(Debug)]
 pub struct Server {
-    port: u16,
+    port: Option<u16>,
     shared: Arc<Shared>,
     /// The tasks of each gateway; ending them closes its sockets.
     gateways: BTreeMap<Ipv4Addr, (JoinSet<()>, SocketAddr)>,
@@ -87,8 +87,8 @@ struct Names {
 }
 
 impl Server {
-    /// A server that serves nothing yet. `port` is 53 but in tests; 0 lets the kernel choose one for each gateway.
-    pub fn new(config: &Config, port: u16, files: ResolverFiles) -> Self {
+    /// A server that serves nothing yet. `port` overrides the configuration's; 0 lets the kernel choose one for each gateway.
+    pub fn new(config: &Config, port: Option<u16>, files: ResolverFiles) -> Self {
         let shared = Shared {
             names: RwLock::new(Arc::new(Names::of(config))),
             upstreams: Upstreams::new(files),
@@ -106,11 +106,14 @@ impl Server {
         *self.shared.names.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Names::of(config));
         let wanted: Vec<_> =
             config.networks.iter().filter(|network| network.names).map(|network| network.gateway).collect();
-        let gone: Vec<_> = self.gateways.extract_if(.., |gateway, _| !wanted.contains(gateway)).collect();
+        let port = self.port.unwrap_or(config.dns_port);
+        let stays =
+            |at: SocketAddr, gateway: &Ipv4Addr| wanted.contains(gateway) && (port == 0 || at.port() == port);
+        let gone: Vec<_> = self.gateways.extract_if(.., |gateway, (_, at)| !stays(*at, gateway)).collect();
         for (_, (mut tasks, _)) in gone {
             tasks.shutdown().await;
         }
-        wanted.into_iter().map(|gateway| (gateway, self.listen(gateway))).collect()
+        wanted.into_iter().map(|gateway| (gateway, self.listen(gateway, port))).collect()
     }
 
     /// What was asked since the process began.
@@ -127,11 +130,11 @@ impl Server {
         }
     }
 
-    fn listen(&mut self, gateway: Ipv4Addr) -> io::Result<SocketAddr> {
+    fn listen(&mut self, gateway: Ipv4Addr, port: u16) -> io::Result<SocketAddr> {
         if let Some((_, address)) = self.gateways.get(&gateway) {
             return Ok(*address);
         }
-        let (tcp, address) = tcp_socket(SocketAddr::from((gateway, self.port)))?;
+        let (tcp, address) = tcp_socket(SocketAddr::from((gateway, port)))?;
         let udp = udp_socket(address)?;
         let mut tasks = JoinSet::new();
         tasks.spawn(packets(udp, Arc::clone(&self.shared)));

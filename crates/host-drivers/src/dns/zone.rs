@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use host_proto::desired::{Dns, DnsRecord, DnsValue, RecordType};
+use host_proto::desired::{Dns, DnsRecord, DnsValue, RecordType, ServiceAddress};
 use host_proto::id::{NetworkId, ProjectId};
 use reconcile::firewall::Subnet;
 
@@ -23,6 +23,8 @@ pub struct Zone {
     members: HashMap<IpAddr, Vec<NetworkId>>,
     own_resolvers: HashSet<Ipv4Addr>,
     projects: HashMap<ProjectId, Project>,
+    /// The stable address of each replica address.
+    stable: HashMap<IpAddr, ServiceAddress>,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +73,7 @@ impl Zone {
             projects.entry(record.project_id.clone()).or_default().add(record);
         }
         let domain = config.dns.domain.trim_matches('.').to_ascii_lowercase();
+        let addresses = config.dns.service_addresses.iter();
         let members = config.members.iter().map(|(ip, networks)| (IpAddr::V4(*ip), networks.clone()));
         Self {
             domain: if domain.is_empty() { Dns::default().domain } else { domain },
@@ -80,6 +83,9 @@ impl Zone {
             members: members.collect(),
             own_resolvers: config.own_resolvers.iter().copied().collect(),
             projects,
+            stable: addresses
+                .flat_map(|it| it.replicas.iter().map(|ip| ((*ip).into(), it.clone())))
+                .collect(),
         }
     }
 
@@ -189,9 +195,11 @@ impl Sight<'_> {
         if seen.is_empty() && !is_idle {
             return Found::NoName;
         }
+        let mut given = HashSet::new();
         let addresses: Vec<_> = seen
             .iter()
-            .map(|value| value.ip)
+            .map(|value| self.stable(value.ip))
+            .filter(|ip| given.insert(*ip))
             .filter(|ip| match wanted {
                 Wanted::V4 => ip.is_ipv4(),
                 Wanted::V6 => ip.is_ipv6(),
@@ -202,9 +210,22 @@ impl Sight<'_> {
         if addresses.is_empty() { Found::NoData } else { Found::Addresses(addresses) }
     }
 
+    /// The address under which the asker knows a replica. Members of a cluster compare what they resolve with each
+    /// other's own addresses, so nothing is translated within a service or between stateful services.
+    fn stable(&self, replica: IpAddr) -> IpAddr {
+        let Some(target) = self.zone.stable.get(&replica) else { return replica };
+        let asker = self.zone.stable.get(&self.asker);
+        let is_direct = asker.is_some_and(|it| it.service_id == target.service_id)
+            || (target.stateful && asker.is_none_or(|it| it.stateful));
+        if is_direct { replica } else { target.ip.into() }
+    }
+
     fn pointer(&self, name: &str) -> Found {
         let Some(ip) = address_of(name) else { return self.forward(name, Wanted::Other) };
         let project = self.zone.projects.get(&self.home.project_id);
+        let behind = self.zone.stable.iter().filter(|(_, it)| it.ip == ip).map(|(replica, _)| *replica);
+        let ip =
+            behind.filter(|it| project.is_some_and(|all| all.names.contains_key(it))).min().unwrap_or(ip);
         let named = project.and_then(|project| {
             let (_, name) = project.names.get(&ip)?;
             let values = project.records.get(name)?;

@@ -17,6 +17,7 @@ const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const MTU: &str = "com.docker.network.driver.mtu";
 const TRUSTED: &str = "com.docker.network.bridge.trusted_host_interfaces";
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+const UNPROTECTED: &str = "nat-unprotected";
 
 impl super::Engine {
     /// Whether a container's default route is on the network whose name sorts first, rather than on its first network.
@@ -36,11 +37,17 @@ pub(crate) fn request(host: &HostId, network: &Network, api: ApiVersion) -> Netw
         ..IpamConfig::default()
     };
     let ipam = Ipam { config: Some(vec![config]), ..Ipam::default() };
+    let mut options = options(network, api);
+    // Docker's nftables backend has no chain for our accept rules, so the network is exempt from its filtering. Our table
+    // filters it, as on every host.
+    if crate::nft::docker_uses_nftables() {
+        options.insert(GATEWAY_MODE.to_owned(), UNPROTECTED.to_owned());
+    }
     NetworkCreateRequest {
         name: network.name.clone(),
         driver: Some("bridge".to_owned()),
         ipam: Some(ipam),
-        options: Some(options(network, api)),
+        options: Some(options),
         labels: Some(labels::of_network(host, network)),
         ..NetworkCreateRequest::default()
     }
@@ -57,7 +64,7 @@ fn options(network: &Network, api: ApiVersion) -> HashMap<String, String> {
         if api >= ApiVersion::TRUSTED_INTERFACES {
             options.insert(TRUSTED.to_owned(), interface.clone());
         } else if api >= ApiVersion::GATEWAY_PRIORITY {
-            options.insert(GATEWAY_MODE.to_owned(), "nat-unprotected".to_owned());
+            options.insert(GATEWAY_MODE.to_owned(), UNPROTECTED.to_owned());
         }
     }
     options

@@ -127,7 +127,7 @@ fn ours(route: &RouteMessage) -> Option<(Subnet, u32)> {
     Some((Subnet::new(base, route.header.destination_prefix_length).ok()?, metric))
 }
 
-fn io_error(error: rtnetlink::Error) -> io::Error {
+pub(crate) fn io_error(error: rtnetlink::Error) -> io::Error {
     match error {
         rtnetlink::Error::NetlinkError(message) => message.to_io(),
         other => io::Error::other(other),

@@ -6,8 +6,17 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use host_proto::desired::{DesiredRun, DesiredState, Dns, Protocol, Route, RouteKind};
 use host_proto::id::{NetworkId, ProjectId};
-use reconcile::firewall::Subnet;
+use reconcile::firewall::{Subnet, service_addresses};
 use serde::{Deserialize, Serialize};
+
+/// The port on which netd serves DNS. The firewall redirects each gateway's port 53 to it, which leaves that port to a DNS
+/// server of the host.
+pub const DNS_PORT: u16 = 20053;
+
+/// An agent that predates the redirect does not name a port.
+const fn standard_dns_port() -> u16 {
+    53
+}
 
 /// What netd serves.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -26,6 +35,9 @@ pub struct Config {
     pub mesh: Option<crate::mesh::Config>,
     /// The names.
     pub dns: Dns,
+    /// Where they are served on each gateway.
+    #[serde(default = "standard_dns_port")]
+    pub dns_port: u16,
     /// The ports: routes of kind `tcp` and `udp`.
     pub routes: Vec<Route>,
     /// Domains and their certificates, on an ingress host.
@@ -60,6 +72,7 @@ impl Config {
             own_resolvers: BTreeSet::new(),
             mesh: None,
             dns: Dns::default(),
+            dns_port: DNS_PORT,
             routes: Vec::new(),
             ingress: None,
         }
@@ -96,7 +109,8 @@ impl Config {
             members,
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
             mesh: crate::mesh::Config::of(state),
-            dns: state.dns.clone(),
+            dns: Dns { service_addresses: service_addresses(state).cloned().collect(), ..state.dns.clone() },
+            dns_port: DNS_PORT,
             routes: state.routes.iter().filter(served).cloned().collect(),
             ingress: ingress::Config::of(state),
         }

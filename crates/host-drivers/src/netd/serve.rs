@@ -35,8 +35,8 @@ pub struct Options {
     pub config: Config,
     /// The host's key and address; without them there is no mesh.
     pub mesh: Option<mesh::Identity>,
-    /// The port of the name server: 53. Tests let the kernel choose (0).
-    pub dns_port: u16,
+    /// Overrides the configuration's DNS port. Tests let the kernel choose (0).
+    pub dns_port: Option<u16>,
     /// Where the host keeps its own name servers.
     pub resolver: ResolverFiles,
     /// How long connections may go on when it is told to end.
@@ -63,13 +63,13 @@ pub enum NetdError {
 }
 
 impl Options {
-    /// The usual: port 53, the files of a usual host, and ten seconds to end.
+    /// The usual: the files of a usual host, and ten seconds to end.
     pub fn new(socket: impl Into<PathBuf>, config: Config) -> Self {
         Self {
             socket: socket.into(),
             config,
             mesh: None,
-            dns_port: 53,
+            dns_port: None,
             resolver: ResolverFiles::default(),
             drain: Duration::from_secs(10),
             access_log: None,
@@ -165,24 +165,25 @@ impl Netd {
                 items: self.items.clone(),
                 mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
+                service_addresses: true,
                 ports: self.ports.counters(),
                 ingress: self.ingress.status(),
             })),
         }
     }
 
-    /// Serves the configuration. Names first: a port of a project must not take a gateway's.
+    /// Serves the configuration. Ingress comes before DNS (STATE-2).
     async fn apply(&mut self) {
         let mut items = Vec::new();
+        for port in self.ports.set(&self.config).await {
+            items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
+        }
+        items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
         for (gateway, listening) in self.server.set(&self.config).await {
             let network = self.config.networks.iter().find(|network| network.gateway == gateway);
             let id = network.map_or("", |network| network.id.as_str());
             items.push(ItemStatus::new(Section::Dns, id, format!("names on {gateway}"), listening));
         }
-        for port in self.ports.set(&self.config).await {
-            items.push(ItemStatus::new(Section::Routes, port.route.as_str(), port.name, port.listening));
-        }
-        items.extend(self.ingress.set(self.config.ingress.as_ref()).await);
         // After the ports, so that a service that already publishes the mesh's port keeps it.
         self.mesh.set(self.config.mesh.clone()).await;
         for item in items.iter().filter(|item| item.error.is_some() && !self.items.contains(item)) {

@@ -54,6 +54,8 @@ pub struct Status {
     pub mesh: Option<host_proto::mesh::MeshStatus>,
     /// What was asked and answered.
     pub dns: DnsCounters,
+    /// Whether it serves stable addresses and listens on the configured DNS port. An older netd listens on port 53.
+    pub service_addresses: bool,
     /// What each port carried, by its name.
     pub ports: BTreeMap<String, PortCounters>,
     /// Backends and counters of the ingress proxy.

@@ -1,7 +1,7 @@
 //! Deletes stale conntrack entries. NAT rules see only the first packet of a flow, so a UDP client that keeps sending
 //! from one port would stay pinned to a replica that is gone.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -35,6 +35,8 @@ const CLOSED: [&[u8]; 2] = [&[7], &[8]];
 pub struct UdpRoutes {
     /// The published UDP ports.
     pub ports: Vec<PublishedPort>,
+    /// The backends of each stable address.
+    pub services: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
     /// The address blocks of our networks.
     pub subnets: Vec<Subnet>,
     /// The addresses of running containers.
@@ -60,6 +62,9 @@ impl UdpRoutes {
         let is_container =
             |ip: &Ipv4Addr| !local.contains(ip) && self.subnets.iter().any(|it| it.contains(*ip));
         let is_stale = |Flow { source, destination, replier }| {
+            if let Some(backends) = self.services.get(destination.ip()) {
+                return !backends.contains(replier.ip());
+            }
             if is_container(source.ip()) {
                 // A late reply of a removed replica is masqueraded and can capture the client's next packets.
                 return !self.running.contains(source.ip());

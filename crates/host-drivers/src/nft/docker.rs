@@ -1,11 +1,20 @@
 //! Whether the engine's own chains are there. They vanish when somebody flushes or reloads all rules (docker/for-linux
 //! #1472), and the engine does not notice.
 
+use reconcile::firewall::BRIDGE_PREFIX;
 use serde::Deserialize;
 use tokio::process::Command;
 
 use super::generation;
 use super::program::{NftError, Program};
+
+/// The table of Docker's nftables backend.
+const TABLE: &str = "ip docker-bridges";
+
+/// Whether Docker runs with `firewall-backend: nftables`.
+pub fn docker_uses_nftables() -> bool {
+    generation::has_table(TABLE)
+}
 
 /// How the engine's rules stand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +45,7 @@ pub enum Backend {
 pub(super) struct Cache {
     seen: bool,
     last: Option<(u32, DockerFirewall)>,
+    closed: Option<(u32, Vec<String>)>,
 }
 
 #[derive(Deserialize)]
@@ -55,6 +65,18 @@ struct Chain {
 }
 
 impl Cache {
+    pub(super) async fn closed_bridges(&mut self, program: &Program) -> Result<Vec<String>, NftError> {
+        let Some(now) = generation::now().ok().filter(|_| docker_uses_nftables()) else {
+            return Ok(Vec::new());
+        };
+        if let Some((_, closed)) = self.closed.as_ref().filter(|(then, _)| *then == now) {
+            return Ok(closed.clone());
+        }
+        let closed = closed_in(&program.list(TABLE).await?.unwrap_or_default());
+        self.closed = Some((now, closed.clone()));
+        Ok(closed)
+    }
+
     pub(super) async fn look(&mut self, program: &Program) -> Result<DockerFirewall, NftError> {
         let generation = generation::now().ok();
         if let (Some(now), Some((then, state))) = (generation, self.last)
@@ -76,6 +98,10 @@ impl Cache {
 }
 
 async fn find(program: &Program) -> Result<Option<Backend>, NftError> {
+    // Chains of the iptables backend can remain after a switch.
+    if docker_uses_nftables() {
+        return Ok(Some(Backend::Nftables));
+    }
     let listing = program.list_json(&["chains", "ip"]).await?;
     if let Some(backend) = backend_in(&listing) {
         return Ok(Some(backend));
@@ -86,6 +112,12 @@ async fn find(program: &Program) -> Result<Option<Backend>, NftError> {
     let listed = Command::new("iptables-legacy").args(["-w", "2", "-n", "-L", "DOCKER"]).output().await;
     let there = listed.is_ok_and(|output| output.status.success());
     Ok(there.then_some(Backend::IptablesLegacy))
+}
+
+fn closed_in(listing: &str) -> Vec<String> {
+    let chains = listing.split("chain ").filter_map(|it| it.strip_prefix("filter-forward-in__"));
+    let closed = chains.filter(|it| it.starts_with(BRIDGE_PREFIX) && it.contains(" drop"));
+    closed.filter_map(|it| it.split_whitespace().next()).map(str::to_owned).collect()
 }
 
 fn backend_in(listing: &[u8]) -> Option<Backend> {

@@ -11,6 +11,26 @@ const NEW_GENERATION: u16 = (10 << 8) | 15;
 /// Attribute with the number itself.
 const GENERATION_ID: u16 = 1;
 
+const GET_TABLE: u16 = (10 << 8) | 1;
+const NEW_TABLE: u16 = 10 << 8;
+const TABLE_NAME: u16 = 1;
+
+/// Whether a table such as `inet muster` or `ip filter` exists. False when the kernel cannot be asked.
+pub fn has_table(table: &str) -> bool {
+    let ask = || -> io::Result<bool> {
+        let (family, name) = table.split_once(' ').unwrap_or_default();
+        let length = u16::try_from(name.len() + 5).map_err(io::Error::other)?;
+        let mut attribute = [&length.to_ne_bytes(), &TABLE_NAME.to_ne_bytes(), name.as_bytes()].concat();
+        attribute.resize(usize::from(length).next_multiple_of(4), 0);
+        let mut socket = netlink::open()?;
+        netlink::send_for(if family == "inet" { 1 } else { 2 }, &socket, GET_TABLE, 0, &attribute)?;
+        let mut answer = [0; 1024];
+        let length = socket.read(&mut answer)?;
+        Ok(netlink::kind(&answer[..length]) == Some(NEW_TABLE))
+    };
+    ask().unwrap_or(false)
+}
+
 /// The number now.
 pub(super) fn now() -> io::Result<u32> {
     let mut socket = netlink::open()?;

@@ -20,13 +20,24 @@ pub(super) fn open() -> io::Result<Socket> {
 }
 
 /// Sends one IPv4 request with encoded attributes.
-pub(super) fn send(mut socket: &Socket, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
+pub(super) fn send(socket: &Socket, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
+    send_for(AF_INET as u8, socket, kind, flags, attributes)
+}
+
+/// Sends one request for a netfilter family.
+pub(super) fn send_for(
+    family: u8,
+    mut socket: &Socket,
+    kind: u16,
+    flags: u16,
+    attributes: &[u8],
+) -> io::Result<()> {
     let length = u32::try_from(HEADER + attributes.len()).map_err(io::Error::other)?;
     let mut message = vec![0; HEADER];
     message[..4].copy_from_slice(&length.to_ne_bytes());
     message[4..6].copy_from_slice(&kind.to_ne_bytes());
     message[6..8].copy_from_slice(&(REQUEST | flags).to_ne_bytes());
-    message[16] = AF_INET as u8;
+    message[16] = family;
     message.extend(attributes);
     socket.write_all(&message)
 }

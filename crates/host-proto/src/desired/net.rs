@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{CertificateId, HostId, NetworkId, ProjectId, ReplicaId, RouteId, RuleId};
+use crate::id::{CertificateId, HostId, NetworkId, ProjectId, ReplicaId, RouteId, RuleId, ServiceId};
 use crate::secret::Secret;
 
 /// A network of a project on this host: one bridge of the engine.
@@ -176,12 +176,42 @@ pub struct Dns {
     pub records: Vec<DnsRecord>,
     /// Where other names are asked for; the host's own servers when empty (R58).
     pub upstreams: Vec<SocketAddr>,
+    /// The stable addresses that stand in for those in `records`. Only for a host with [`SERVICE_ADDRESSES`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub service_addresses: Vec<ServiceAddress>,
 }
 
 impl Default for Dns {
     fn default() -> Self {
-        Self { domain: "internal".to_owned(), ttl_s: 2, records: Vec::new(), upstreams: Vec::new() }
+        Self {
+            domain: "internal".to_owned(),
+            ttl_s: 2,
+            records: Vec::new(),
+            upstreams: Vec::new(),
+            service_addresses: Vec::new(),
+        }
     }
+}
+
+/// The feature of a host that serves [`ServiceAddress`]es.
+pub const SERVICE_ADDRESSES: &str = "service-addresses";
+
+/// An address of a service that outlives its replicas. The host translates it for the containers of one network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceAddress {
+    /// The address, in the network's subnet.
+    pub ip: Ipv4Addr,
+    /// The network.
+    pub network_id: NetworkId,
+    /// The service. Its replicas resolve each other to their own addresses.
+    pub service_id: ServiceId,
+    /// The replicas that it stands for, in DNS answers and as their source address.
+    pub replicas: Vec<Ipv4Addr>,
+    /// Where new connections go, round robin. Without backends they are refused.
+    pub backends: Vec<Ipv4Addr>,
+    /// Whether the replicas keep their own addresses through updates. Such services reach each other directly.
+    #[serde(default)]
+    pub stateful: bool,
 }
 
 /// A name within a project.

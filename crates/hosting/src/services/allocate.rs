@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use host_proto::id::{NetworkId, ReplicaId, VolumeId};
+use host_proto::desired::SERVICE_ADDRESSES;
+use host_proto::id::{HostId, NetworkId, ReplicaId, VolumeId};
 use model::UnixMillis;
 use model::hosting::{Address, Adoption, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
 use model::service::{JoinedNetwork, NetworkSpec};
@@ -12,7 +13,7 @@ use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{known_place, lost};
 use scheduler::left::{Left, left};
 use scheduler::place::lacks;
-use scheduler::{Change, HostView};
+use scheduler::{Change, HostView, stable};
 use store::{ProjectWrite, StoreError};
 
 use super::Services;
@@ -109,6 +110,44 @@ impl Services {
         Ok(given.writes)
     }
 
+    /// The networks whose stable addresses change once `writes` are stored. They are written together with a new
+    /// replica, so that no client resolves its own address first.
+    pub(super) async fn with_stable_addresses(
+        &self,
+        world: &ProjectWorld,
+        writes: &[ProjectWrite],
+        now: UnixMillis,
+    ) -> Result<Vec<NetworkPlace>, StoreError> {
+        let mut world = std::borrow::Cow::Borrowed(world);
+        for write in writes {
+            match write {
+                ProjectWrite::Add(replica) => world.to_mut().replicas.push((**replica).clone()),
+                ProjectWrite::Network(place) => world.to_mut().networks.push(place.clone()),
+                ProjectWrite::Leave(id) => world.to_mut().networks.retain(|it| it.id != *id),
+                _ => {}
+            }
+        }
+        let mut changed = Vec::new();
+        for place in &world.networks {
+            let host = &place.host_id;
+            let mut used: BTreeSet<Ipv4Addr> = taken_addresses(&world, host).collect();
+            if self.live.has_feature(host, SERVICE_ADDRESSES) != Some(true)
+                || !stable::is_due(&world, place, &used)
+            {
+                continue;
+            }
+            used.extend(self.live.unknown_addresses(host));
+            let others = self.store.projects_on(host.clone()).await?;
+            for other in others.iter().filter(|it| it.project.id != world.project.id) {
+                used.extend(taken_addresses(other, host).chain(stable_addresses(other, host)));
+            }
+            let mut next = place.clone();
+            next.spec.stable = stable::assign(&world, place, &used, now);
+            changed.extend((next != *place).then_some(next));
+        }
+        Ok(changed)
+    }
+
     /// Volumes of a release get a place where its first replica runs. One that lies there already, and that nobody knew, is
     /// taken over with its identifier.
     fn volumes(
@@ -183,13 +222,19 @@ impl Services {
             }
             let now = given.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
             let mut used: BTreeSet<Ipv4Addr> = now.iter().chain(&unknown).copied().collect();
-            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, view)));
+            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, &view.host.id)));
             used.insert(place.gateway());
             let after = match now.last() {
                 Some(ip) => Some(*ip),
                 None => self.store.last_address(place.id.clone()).await?,
             };
-            let Some(ip) = free_aliasable_ip(place.subnet, &used, after) else { return Ok(None) };
+            // A stable address is given up only when the subnet is full.
+            let reserved =
+                neighbours.iter().chain([world]).flat_map(|it| stable_addresses(it, &view.host.id));
+            let free = free_aliasable_ip(place.subnet, &reserved.chain(used.clone()).collect(), after);
+            let Some(ip) = free.or_else(|| free_aliasable_ip(place.subnet, &used, after)) else {
+                return Ok(None);
+            };
             given.addresses.entry(place.id.clone()).or_default().push(ip);
             addresses.push(Address { network_id: place.id, ip });
         }
@@ -260,7 +305,7 @@ fn end_adoption(world: &ProjectWorld, succeeded: bool, writes: &mut Vec<ProjectW
 
 pub(super) fn volume_place(
     world: &ProjectWorld,
-    host_id: host_proto::id::HostId,
+    host_id: HostId,
     spec: model::service::VolumeSpec,
     now: UnixMillis,
 ) -> Result<VolumePlace, StoreError> {
@@ -276,11 +321,15 @@ pub(super) fn volume_place(
 }
 
 /// The addresses on a host that replicas of a project have, and the fixed ones that its releases ask for.
-fn taken_addresses<'a>(world: &'a ProjectWorld, view: &'a HostView) -> impl Iterator<Item = Ipv4Addr> {
-    let here = world.containers().filter(|it| it.host_id == view.host.id).flat_map(|it| &it.addresses);
+fn taken_addresses<'a>(world: &'a ProjectWorld, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    let here = world.containers().filter(move |it| it.host_id == *host).flat_map(|it| &it.addresses);
     let fixed =
         world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
     here.map(|it| it.ip).chain(fixed)
+}
+
+fn stable_addresses<'a>(world: &'a ProjectWorld, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    world.networks.iter().filter(move |it| it.host_id == *host).flat_map(|it| it.spec.stable.ips())
 }
 
 /// Random bytes, for identifiers and secrets that are stored.

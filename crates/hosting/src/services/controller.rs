@@ -115,6 +115,8 @@ impl Services {
                 [step.look_at, jobs.look_at, Some(now.after(UNDER_WAY))].into_iter().flatten().min();
             writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
         }
+        let readdressed = self.with_stable_addresses(&world, &writes, now).await?;
+        writes.extend(readdressed.iter().cloned().map(store::ProjectWrite::Network));
         let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
         self.remember_waits(&services, step.waits);
         self.remember_unplaced(id, step.unplaced, changes);
@@ -126,7 +128,8 @@ impl Services {
         }
         tell(&world, &step.changes);
         let entries = entries(&world, &step.changes, now);
-        let told = touched(&world, &step.changes);
+        let mut told = touched(&world, &step.changes);
+        told.extend(readdressed.into_iter().map(|it| it.host_id));
         let state = step.changes.iter().find_map(|change| match change {
             Change::Deployment { state, .. } => Some(*state),
             _ => None,

@@ -1,6 +1,7 @@
 //! Compose files become releases and a deployment. What would happen is worked out the same way for the plan that a
 //! person reads and for the deployment itself; only the second one writes anything.
 
+mod addresses;
 mod binds;
 mod completion;
 mod credentials;
@@ -11,7 +12,6 @@ mod namespaces;
 mod outline;
 mod plan;
 mod ports;
-mod proxies;
 mod rollback;
 mod room;
 mod size;
@@ -101,7 +101,6 @@ impl Wish {
         let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
         binds::attach(&mut compose, &body.uploads)?;
         compose.warnings.splice(0..0, warnings::byte_order_marks(&body.secret_files));
-        proxies::keep_upstream_addresses(&mut compose);
         let command = body
             .adopt
             .as_ref()

@@ -37,6 +37,30 @@ pub struct NetworkSpec {
     /// On a host only: the engine network that another project created under the shared name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<JoinedNetwork>,
+    /// On a host only: the addresses that services keep through updates.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub stable: StableAddresses,
+}
+
+/// The stable addresses of a network on a host.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StableAddresses {
+    /// When the first was assigned, in Unix milliseconds.
+    pub since_ms: Option<i64>,
+    /// By service name and replica number.
+    pub services: BTreeMap<String, BTreeMap<u32, std::net::Ipv4Addr>>,
+}
+
+impl StableAddresses {
+    /// The address of a replica number.
+    pub fn get(&self, service: &str, number: u32) -> Option<std::net::Ipv4Addr> {
+        self.services.get(service)?.get(&number).copied()
+    }
+
+    /// All addresses.
+    pub fn ips(&self) -> impl Iterator<Item = std::net::Ipv4Addr> {
+        self.services.values().flat_map(BTreeMap::values).copied()
+    }
 }
 
 /// An engine network that another project created.

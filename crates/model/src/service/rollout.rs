@@ -50,6 +50,9 @@ pub struct Placement {
     /// Its replicas may start beside any other container that writes to the same volumes and host paths.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub share_volumes: bool,
+    /// Its names resolve to the replicas' own addresses instead of stable ones (`endpoint_mode: dnsrr`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub direct_addresses: bool,
 }
 
 /// Over what replicas are spread evenly, as far as hosts can take them. Written as Compose files have it.

@@ -82,14 +82,14 @@ fn translated_sources(mesh: &Mesh, replicas: &[&ReplicaSpec], zone: &Zone) -> BT
     sources
 }
 
-fn hook(kind: &str, name: &str, priority: i32) -> String {
+pub(super) fn hook(kind: &str, name: &str, priority: i32) -> String {
     format!("type {kind} hook {name} priority {priority}; policy accept;")
 }
 
-fn set(items: impl IntoIterator<Item = impl Display>) -> String {
+pub(super) fn set(items: impl IntoIterator<Item = impl Display>) -> String {
     format!("{{ {} }}", items.into_iter().map(|it| it.to_string()).collect::<Vec<_>>().join(", "))
 }
 
-fn map(pairs: &BTreeMap<Ipv4Addr, Ipv4Addr>) -> String {
+pub(super) fn map(pairs: &BTreeMap<Ipv4Addr, Ipv4Addr>) -> String {
     set(pairs.iter().map(|(from, to)| format!("{from} : {to}")))
 }

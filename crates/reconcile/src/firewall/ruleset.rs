@@ -32,6 +32,7 @@ pub(super) struct Zone {
     pub(super) gateway: Ipv4Addr,
     pub(super) world: bool,
     pub(super) names: bool,
+    pub(super) dns_port: u16,
 }
 
 /// The state's own rules, as lines.
@@ -42,6 +43,7 @@ pub(super) struct Chains {
     pub(super) host_in: Vec<String>,
     /// Whole chains, by name.
     pub(super) mesh: Vec<(&'static str, Vec<String>)>,
+    pub(super) services: Vec<(&'static str, Vec<String>)>,
 }
 
 /// A table for nft, to be printed and compared.
@@ -64,7 +66,7 @@ impl Ruleset {
             chain(&mut text, &name, &lines);
         }
         let has_mesh = !chains.mesh.is_empty();
-        for (name, lines) in &chains.mesh {
+        for (name, lines) in chains.mesh.iter().chain(&chains.services) {
             chain(&mut text, name, lines);
         }
         chain(&mut text, "leaving", &dispatch(zones, "from", has_mesh));
@@ -192,7 +194,7 @@ fn host(zone: &Zone) -> Vec<String> {
     let mut lines =
         vec![format!("ip saddr != {} drop", zone.subnet), "tcp flags & ack == ack accept".to_owned()];
     if zone.names {
-        let names = "meta l4proto { tcp, udp } th dport 53 accept";
+        let names = format!("meta l4proto {{ tcp, udp }} th dport {} accept", zone.dns_port);
         lines.push(format!("ip saddr {} ip daddr {} {names}", zone.subnet, zone.gateway));
     }
     lines.push(format!("ip saddr {} icmp type echo-request accept", zone.subnet));

@@ -56,7 +56,7 @@ pub(crate) fn add_with(
 }
 
 /// Those that names lead to.
-fn found<'a>(all: &[&'a Replica]) -> Vec<&'a Replica> {
+pub(crate) fn found<'a>(all: &[&'a Replica]) -> Vec<&'a Replica> {
     let ready: Vec<&Replica> = all.iter().copied().filter(|it| takes_traffic(it)).collect();
     if !ready.is_empty() {
         return ready;

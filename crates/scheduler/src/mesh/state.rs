@@ -37,6 +37,7 @@ impl Topology {
             aliases: self.aliases(host, projects),
         });
         state.dns.records.clear();
+        state.dns.service_addresses.clear();
         for project in projects {
             let answer = |address: &Address| {
                 let place = project.networks.iter().find(|it| it.id == address.network_id)?;
@@ -56,6 +57,8 @@ impl Topology {
             };
             let replicas: Vec<&Replica> = project.replicas.iter().filter(is_visible).collect();
             names::add_with(project, &replicas, answer, &mut state.dns.records);
+            let reach = |address: &Address| Some(answer(address)?.0);
+            crate::stable::add(project, host, &replicas, reach, &mut state.dns.service_addresses);
         }
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod editor;
 mod engine;
+mod stable;
 mod wish;
 
 use std::collections::BTreeMap;

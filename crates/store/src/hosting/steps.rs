@@ -279,7 +279,8 @@ fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -
 }
 
 fn insert_network(db: &Db<'_>, place: &NetworkPlace) -> Result<(), StoreError> {
-    let sql = "INSERT INTO network_place (id, project_id, host_id, spec, subnet) VALUES (?1, ?2, ?3, ?4, ?5)";
+    let sql = "INSERT INTO network_place (id, project_id, host_id, spec, subnet) VALUES (?1, ?2, ?3, ?4, ?5)
+               ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
     db.conn.prepare_cached(sql)?.execute((
         place.id.as_str(),
         place.project_id.as_str(),

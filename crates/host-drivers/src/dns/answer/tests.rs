@@ -283,3 +283,24 @@ fn a_container_with_its_own_dns_servers_is_refused_external_names() {
     assert_eq!(check("10.208.1.53", "example.com", RecordType::A), "5");
     assert_eq!(check("10.208.1.53", "web-1", RecordType::A), "0 10.208.1.2");
 }
+
+#[test]
+fn a_stable_address_stands_for_its_replicas_in_both_directions() {
+    let mut config = config();
+    config.dns.service_addresses = serde_json::from_value(serde_json::json!([{
+        "ip": "10.208.1.191", "network_id": "net_1", "service_id": "svc_web",
+        "replicas": ["10.208.1.2", "10.208.1.3"], "backends": [],
+    }]))
+    .unwrap();
+    let zone = Zone::new(&config);
+    let ask = |asker: &str, name, kind| {
+        let query = question(name, kind).to_vec().unwrap();
+        let Reply::Answer(bytes, _) = answer(&zone, asker.parse().unwrap(), &query, Transport::Udp) else {
+            panic!("{name} was not answered");
+        };
+        Message::from_vec(&bytes).unwrap().answers.iter().map(|it| it.data.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(ask(MEMBER, "web", RecordType::A), ["10.208.1.191"]);
+    assert_eq!(ask(MEMBER, "191.1.208.10.in-addr.arpa", RecordType::PTR), ["web-1.shop.internal."]);
+    assert_eq!(ask("10.208.1.3", "web-1", RecordType::A), ["10.208.1.2"]);
+}

@@ -46,7 +46,7 @@ async fn world(servers: &str, port: u16) -> World {
     let folder = tempfile::tempdir().unwrap();
     write_servers(folder.path(), servers);
     let files = ResolverFiles { etc: folder.path().join("resolv.conf"), port };
-    let mut server = Server::new(&config(), 0, files);
+    let mut server = Server::new(&config(), Some(0), files);
     let at = *server.set(&config()).await[0].1.as_ref().unwrap();
     World { folder, server, at }
 }
@@ -206,7 +206,7 @@ async fn other_names_are_served_at_once_and_a_gateway_that_is_gone_is_a_closed_p
 async fn a_gateway_whose_port_is_taken_is_an_error_and_is_had_when_it_is_free() {
     let foreign = UdpSocket::bind("127.208.1.1:0").await.unwrap();
     let port = foreign.local_addr().unwrap().port();
-    let mut server = Server::new(&config(), port, ResolverFiles::default());
+    let mut server = Server::new(&config(), Some(port), ResolverFiles::default());
     let results = server.set(&config()).await;
     assert_eq!(results[0].1.as_ref().unwrap_err().kind(), io::ErrorKind::AddrInUse);
     drop(foreign);

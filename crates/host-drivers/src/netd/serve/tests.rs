@@ -45,7 +45,8 @@ async fn start(config: Config) -> Running {
     // A file that an earlier one left behind is no hindrance.
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let (end, ended) = oneshot::channel::<()>();
-    let options = Options { dns_port: 0, drain: Duration::from_secs(20), ..Options::new(&socket, config) };
+    let options =
+        Options { dns_port: Some(0), drain: Duration::from_secs(20), ..Options::new(&socket, config) };
     let task = tokio::spawn(serve(options, async {
         let _ = ended.await;
     }));
@@ -68,6 +69,21 @@ async fn it_serves_what_it_was_started_with_and_then_what_it_is_told() {
     assert_eq!((items[0].section, items[0].id.as_str(), &items[0].error), (Section::Routes, "rte_1", &None));
     assert!(TcpStream::connect(items[0].address.unwrap()).await.is_ok());
     assert!(TcpStream::connect(first).await.is_err());
+}
+
+#[tokio::test]
+async fn state_2_routes_are_applied_before_dns() {
+    let at = "127.0.0.36:0".parse().unwrap();
+    let mut config = config(vec![route(at, at)]);
+    config.networks = serde_json::from_value(serde_json::json!([{
+        "id": "net_1", "project_id": "prj_1", "project": "shop",
+        "subnet": "127.208.7.0/24", "gateway": "127.208.7.1", "names": true,
+    }]))
+    .unwrap();
+    let running = start(config).await;
+    let items = running.client.status().await.unwrap().items;
+    let applied: Vec<_> = items.iter().map(|it| (it.section, it.error.as_deref())).collect();
+    assert_eq!(applied, [(Section::Routes, None), (Section::Dns, None)]);
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use super::size::{self, Growths};
 use super::{
     DeployError, Files, Given, Services, Wish, files_of, in_order, new_project, new_release, new_service,
 };
-use super::{completion, room};
+use super::{addresses, completion, room};
 use crate::services::views::{Wanted, has_ports};
 
 /// What a deployment would do.
@@ -164,7 +164,8 @@ impl Services {
         super::storage::use_in_place(&world, &mut services);
         super::binds::separate_read_only(&world, &mut services);
         for wished in in_order(&services) {
-            planned.push(planned_service(&world, wished, files, wish.force)?);
+            let next = planned_service(&world, wished, files, wish.force, &planned)?;
+            planned.push(next);
         }
         for service in &world.services {
             let named = wish.compose.services.iter().any(|it| it.name == service.name);
@@ -206,6 +207,7 @@ impl Services {
             (placed, hosts) = (outline, self.host_views(&home.everywhere()).await?);
             placed.place(world, &hosts);
         }
+        self.warn_about_moving_addresses(&mut placed, &hosts);
         self.review_storage(&mut placed, world, &hosts).await?;
         self.weighed(super::domains::check(self, placed).await?).await
     }
@@ -392,6 +394,7 @@ fn planned_service(
     wished: &compose::Service,
     files: &Files,
     force: bool,
+    earlier: &[Planned],
 ) -> Result<Planned, StoreError> {
     let now = clock::now();
     let known = world.service(&wished.name).cloned();
@@ -401,12 +404,18 @@ fn planned_service(
     let current = service.current.as_ref().and_then(|id| world.releases.get(id));
     let mut spec = wished.spec.clone();
     completion::keep_restarting(current, has_failed(world, &service), &mut spec);
+    if !wished.explicit_order {
+        addresses::keep_stop_first(world, current, &mut spec);
+    }
+    let updated =
+        |it: &&Planned| it.change == Change::Changed && wished.restart_with.contains(&it.service.name);
+    let follows = earlier.iter().find(updated).filter(|_| current.is_some());
     let mut release = new_release(&service.id, spec, used, now)?;
     let parted = parted(world, &service.id);
     // As `docker compose up` starts what has stopped, deploying the same files replaces what has failed.
     let same = current.is_some_and(|it| it.container_hash.starts_with(&release.container_hash));
     let failed = same && has_failed(world, &service);
-    if force || failed || parted.is_some() {
+    if force || failed || parted.is_some() || follows.is_some() {
         release.container_hash = format!("{}-{}", release.container_hash, release.id);
     } else if let Some(current) = current.filter(|it| is_anew(&it.container_hash, &release.container_hash)) {
         release.container_hash.clone_from(&current.container_hash);
@@ -420,6 +429,7 @@ fn planned_service(
         None => (Change::New, Vec::new()),
         Some(current) => compared(current, &release, force),
     };
+    changes.extend(follows.map(|it| format!("restarts because {} is updated", it.service.name)));
     changes.extend(failed.then(|| "all replicas have failed and will be replaced".to_owned()));
     changes.extend(
         parted.map(|name| format!("joins the shared network {name}, from which it is currently separate")),

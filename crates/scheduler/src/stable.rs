@@ -1,0 +1,141 @@
+//! Stable addresses: each replica number of a service has an address on each of its networks that outlives the replica.
+//! The host translates it, so a client that resolves a name only once keeps working through updates and failovers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use host_proto::desired::ServiceAddress;
+use host_proto::id::HostId;
+use model::UnixMillis;
+use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, Subnet};
+use model::service::Order;
+use model::service::project::StableAddresses;
+
+use crate::desired::names::found;
+
+/// The most addresses of a service on one network. Higher replica numbers share them.
+const SLOTS: u32 = 16;
+
+fn slot(replica: &Replica) -> u32 {
+    replica.number.saturating_sub(1) % SLOTS + 1
+}
+
+/// Whether clients reach a release on this network through stable addresses.
+fn is_translated(release: &Release, network: &str) -> bool {
+    let attachments = &release.spec.container.networks;
+    !release.spec.placement.direct_addresses
+        && !release.spec.one_shot
+        && attachments.iter().any(|it| it.network == network && it.ipv4_address.is_none())
+}
+
+/// The service and slot of each replica that needs a stable address on a network.
+fn needed<'a>(world: &'a ProjectWorld, place: &NetworkPlace) -> BTreeSet<(&'a str, u32)> {
+    let need = |replica: &'a Replica| {
+        world.release_of(replica).filter(|it| is_translated(it, &place.spec.name))?;
+        Some((world.service_of(replica)?.name.as_str(), slot(replica)))
+    };
+    world.replicas.iter().filter(|it| it.stays()).filter_map(need).collect()
+}
+
+/// Whether [`assign`] may have something to change, given the addresses that the project itself uses.
+pub fn is_due(world: &ProjectWorld, place: &NetworkPlace, used: &BTreeSet<Ipv4Addr>) -> bool {
+    let stable = &place.spec.stable;
+    stable.ips().any(|ip| used.contains(&ip))
+        || needed(world, place).iter().any(|(service, slot)| stable.get(service, *slot).is_none())
+}
+
+/// The stable addresses that a network should have. `used` are those of containers and of other projects.
+///
+/// They take at most half of the subnet, from the top of the part that Docker does not assign, and give way to a
+/// container that needs one. A removed service keeps its addresses until they run out, so that an old client does not
+/// reach another service.
+pub fn assign(
+    world: &ProjectWorld,
+    place: &NetworkPlace,
+    used: &BTreeSet<Ipv4Addr>,
+    now: UnixMillis,
+) -> StableAddresses {
+    let mut stable = place.spec.stable.clone();
+    stable.services.values_mut().for_each(|slots| slots.retain(|_, ip| !used.contains(ip)));
+    let needed = needed(world, place);
+    for (service, slot) in &needed {
+        if stable.get(service, *slot).is_some() {
+            continue;
+        }
+        let free = |stable: &StableAddresses| {
+            let ours: BTreeSet<Ipv4Addr> = stable.ips().chain([place.gateway()]).collect();
+            candidates(place.subnet).find(|ip| !used.contains(ip) && !ours.contains(ip))
+        };
+        let ip = free(&stable).or_else(|| {
+            stable.services.retain(|name, _| needed.iter().any(|(service, _)| service == name));
+            free(&stable)
+        });
+        let Some(ip) = ip else { break };
+        stable.services.entry((*service).to_owned()).or_default().insert(*slot, ip);
+        stable.since_ms.get_or_insert(now.0);
+    }
+    stable
+}
+
+fn candidates(subnet: Subnet) -> impl Iterator<Item = Ipv4Addr> {
+    let end = subnet.for_others().map_or(0, Subnet::first);
+    let half = usize::try_from(subnet.size() / 2).unwrap_or(usize::MAX);
+    (subnet.first().saturating_add(2)..end).rev().take(half).map(Ipv4Addr::from)
+}
+
+/// Whether a container of another service may hold the own address of one of this service's replicas, because it was
+/// created before its network had stable addresses.
+pub fn may_be_held_directly(world: &ProjectWorld, release: &Release) -> bool {
+    let predates = |replica: &Replica, address: &Address| {
+        let place = world.networks.iter().find(|it| it.id == address.network_id);
+        place.is_some_and(|it| {
+            is_translated(release, &it.spec.name)
+                && it.spec.stable.since_ms.is_none_or(|since| replica.created_at.0 < since)
+        })
+    };
+    let others = world.replicas.iter().filter(|it| it.service_id != release.service_id && it.stays());
+    others.filter(|it| !world.is_completed(it)).any(|it| it.addresses.iter().any(|at| predates(it, at)))
+}
+
+/// Adds a project's stable addresses on a host. `reach` gives the address at which the host reaches a replica.
+pub(crate) fn add(
+    project: &ProjectWorld,
+    host: &HostId,
+    replicas: &[&Replica],
+    reach: impl Fn(&Address) -> Option<Ipv4Addr>,
+    addresses: &mut Vec<ServiceAddress>,
+) {
+    let names: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, &it.spec.name)).collect();
+    for place in project.networks.iter().filter(|it| it.host_id == *host) {
+        let ip_of = |replica: &&Replica| {
+            let is_here = |it: &&Address| names.get(&it.network_id) == Some(&&place.spec.name);
+            reach(replica.addresses.iter().find(is_here)?)
+        };
+        for service in &project.services {
+            let Some(slots) = place.spec.stable.services.get(&service.name) else { continue };
+            let all: Vec<_> = replicas.iter().copied().filter(|it| it.service_id == service.id).collect();
+            let answering = found(&all);
+            for (number, ip) in slots {
+                let own: Vec<_> = all.iter().copied().filter(|it| slot(it) == *number).collect();
+                let mut backends: Vec<_> =
+                    answering.iter().filter(|it| slot(it) == *number).filter_map(ip_of).collect();
+                if backends.is_empty() {
+                    backends = answering.iter().filter_map(ip_of).collect();
+                }
+                let releases = || own.iter().filter_map(|it| project.release_of(it));
+                let is_named = |it: &&&Replica| {
+                    project.release_of(it).is_some_and(|it| is_translated(it, &place.spec.name))
+                };
+                addresses.push(ServiceAddress {
+                    ip: *ip,
+                    network_id: place.engine_id().clone(),
+                    service_id: service.id.clone(),
+                    replicas: own.iter().filter(is_named).filter_map(ip_of).collect(),
+                    backends,
+                    stateful: releases()
+                        .all(|it| it.spec.container.has_volume() && it.spec.update.order == Order::StopFirst),
+                });
+            }
+        }
+    }
+}

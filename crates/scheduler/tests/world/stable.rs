@@ -1,0 +1,53 @@
+//! Stable service addresses through updates, scaling, renames and a full subnet.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use model::UnixMillis;
+use scheduler::stable::{assign, may_be_held_directly};
+
+use super::{Sim, Wish, spec};
+
+/// Deploys, then assigns addresses as the controller does. `taken` are those of other containers.
+fn deploy(sim: &mut Sim, wish: &[(&str, Wish)], taken: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
+    sim.deploy(wish);
+    sim.finish();
+    let own = sim.world.replicas.iter().flat_map(|it| &it.addresses).map(|it| it.ip);
+    let used: BTreeSet<_> = own.chain(taken.iter().copied()).collect();
+    sim.world.networks[0].spec.stable =
+        assign(&sim.world, &sim.world.networks[0], &used, UnixMillis(sim.now));
+    sim.desired().dns.service_addresses.iter().map(|it| it.ip).collect()
+}
+
+#[test]
+fn addresses_outlive_replicas_and_lead_to_those_that_remain() {
+    let mut sim = Sim::new();
+    let first = deploy(&mut sim, &[("web", spec("web:1").times(20))], &[]);
+    assert_eq!(first.len(), 16);
+    assert_eq!(deploy(&mut sim, &[("web", spec("web:2"))], &[]), first);
+    let state = sim.desired();
+    assert!(state.dns.service_addresses.iter().all(|it| it.backends == [state.replicas[0].networks[0].ip]));
+}
+
+#[test]
+fn a_renamed_service_does_not_inherit_an_address_and_a_container_may_take_one() {
+    let mut sim = Sim::new();
+    let old = deploy(&mut sim, &[("web", spec("web:1"))], &[]);
+    let new = deploy(&mut sim, &[("api", spec("web:1"))], &[]);
+    let own = *new.iter().find(|it| !old.contains(it)).unwrap();
+    let after = deploy(&mut sim, &[("api", spec("web:2"))], &[own]);
+    assert!(after.len() == new.len() && !after.contains(&own), "{after:?}");
+}
+
+#[test]
+fn a_client_from_before_stable_addresses_may_hold_a_replicas_own_until_it_is_replaced() {
+    let mut sim = Sim::new();
+    let is_held = |sim: &Sim| {
+        let release = sim.world.service("api").unwrap().current.as_ref().unwrap();
+        may_be_held_directly(&sim.world, &sim.world.releases[release])
+    };
+    deploy(&mut sim, &[("api", spec("api:1")), ("proxy", spec("proxy:1"))], &[]);
+    assert!(is_held(&sim));
+    deploy(&mut sim, &[("api", spec("api:1")), ("proxy", spec("proxy:2"))], &[]);
+    assert!(!is_held(&sim));
+}
