@@ -56,6 +56,8 @@ pub struct Build {
     pub dockerfile_inline: Option<String>,
     /// The options that do not depend on files.
     pub recipe: Recipe,
+    /// The platforms that it may be built for, if it lists several.
+    pub platforms: Vec<String>,
     /// Build secrets by id.
     pub secrets: BTreeMap<String, SecretSource>,
     /// Do not use cached layers.
@@ -149,9 +151,7 @@ pub(super) fn read(
             "platforms" => match value.texts(problems).as_slice() {
                 [] => {}
                 [one] => recipe.platform = Some(one.clone()),
-                _ => {
-                    problems.warn(&value, "only one platform is built: the service's, or else the builder's")
-                }
+                several => build.platforms = several.to_vec(),
             },
             "extra_hosts" => recipe.extra_hosts = extra_hosts(&value, problems),
             "network" => match value.text(problems).as_deref() {

@@ -1,6 +1,7 @@
 //! Image builds: `POST /projects/{project}/builds` starts those that a deployment needs, as tasks on a host. A
 //! deployment only names the digests of finished builds, so a failed build changes nothing that runs.
 
+mod platforms;
 pub(crate) mod resolve;
 
 use std::collections::BTreeMap;

@@ -90,6 +90,9 @@ pub struct ServiceSpec {
 pub struct ContainerSpec {
     /// The image.
     pub image: ImageRef,
+    /// If it was built for several platforms, the image of each; `image` is the first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub platform_images: BTreeMap<String, ImageRef>,
     /// When the image is fetched.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pull: Pull,
@@ -244,6 +247,7 @@ impl ContainerSpec {
     pub fn new(image: ImageRef) -> Self {
         Self {
             image,
+            platform_images: BTreeMap::new(),
             pull: Pull::default(),
             entrypoint: None,
             command: None,
@@ -267,6 +271,11 @@ impl ContainerSpec {
             engine: EngineOverrides::default(),
             uploads: BTreeMap::new(),
         }
+    }
+
+    /// Its images on all platforms, each once.
+    pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
+        std::iter::once(&self.image).chain(self.platform_images.values().filter(|it| **it != self.image))
     }
 
     /// What `spec_hash` is the hash of: equal containers give equal texts. Files are named and not contained, so that

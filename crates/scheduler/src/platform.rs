@@ -1,7 +1,7 @@
 //! Which hosts can run an image, by CPU architecture.
 
 use model::hosting::{Host, ProjectWorld, Release};
-use model::service::BUILT_IN_REGISTRY;
+use model::service::{BUILT_IN_REGISTRY, ContainerSpec, ImageRef};
 
 use crate::world::HostView;
 
@@ -12,11 +12,28 @@ pub fn of_host(host: &Host) -> Option<String> {
 
 /// Whether a host runs images of a platform without emulation. What is unknown counts as a match.
 pub fn is_native(host: &Host, platform: &str) -> bool {
-    let wanted = platform.split('/').find(|it| *it != "linux").unwrap_or_default().to_ascii_lowercase();
-    match (normalized(&host.facts.arch), normalized(&wanted)) {
+    match (normalized(&host.facts.arch), architecture(platform).as_str()) {
         ("", _) | (_, "") | ("amd64", "386") | ("arm64", "arm") => true,
         (has, wanted) => has == wanted,
     }
+}
+
+/// The architecture that a platform names, such as `arm64` for `linux/aarch64/v8`.
+pub fn architecture(platform: &str) -> String {
+    normalized(&platform.split('/').find(|it| *it != "linux").unwrap_or_default().to_ascii_lowercase())
+        .to_owned()
+}
+
+/// The platform among these that a host runs natively, its own if possible.
+pub fn best<'a>(host: &Host, platforms: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
+    let native = platforms.into_iter().filter(|it| is_native(host, it));
+    native.min_by_key(|it| architecture(it) != normalized(&host.facts.arch))
+}
+
+/// The image that a container runs on a host.
+pub(crate) fn image_on<'a>(container: &'a ContainerSpec, host: &Host) -> &'a ImageRef {
+    let images = &container.platform_images;
+    best(host, images.keys()).and_then(|it| images.get(it)).unwrap_or(&container.image)
 }
 
 fn normalized(architecture: &str) -> &str {
@@ -29,9 +46,12 @@ fn normalized(architecture: &str) -> &str {
     }
 }
 
-/// The platform of a host on which this release's image has served.
+/// The platform of a host on which this release's image has served, unless it is known to have several.
 pub(crate) fn proven(world: &ProjectWorld, release: &Release, hosts: &[HostView]) -> Option<String> {
-    let same_image = |it: &Release| it.spec.container.image == release.spec.container.image;
+    let container = &release.spec.container;
+    let same_image = |it: &Release| {
+        it.spec.container.images().eq([&container.image]) && container.platform_images.is_empty()
+    };
     let mut started = world
         .replicas_of(&release.service_id)
         .filter(|it| !it.is_coming() && world.release_of(it).is_some_and(same_image));
@@ -46,7 +66,13 @@ pub(crate) fn missing(
     hosts: &[HostView],
 ) -> Option<String> {
     let container = &release.spec.container;
-    // Our builds have one platform.
+    if !container.platform_images.is_empty() {
+        let built = || container.platform_images.keys();
+        return best(&view.host, built())
+            .is_none()
+            .then(|| built().cloned().collect::<Vec<_>>().join(" or "));
+    }
+    // A build has one platform.
     let is_built = container.image.to_string().starts_with(BUILT_IN_REGISTRY);
     let needed =
         container.engine.platform.clone().or_else(|| is_built.then(|| proven(world, release, hosts))?)?;

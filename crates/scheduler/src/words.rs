@@ -73,6 +73,11 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
     if before.image != after.image {
         lines.push(format!("image {} → {}", before.image.short(), after.image.short()));
     }
+    sets("platform", before.platform_images.keys(), after.platform_images.keys(), lines);
+    for (platform, new) in after.platform_images.iter().filter(|(_, it)| **it != after.image) {
+        let old = before.platform_images.get(platform).filter(|old| *old != new);
+        lines.extend(old.map(|old| format!("image for {platform} {} → {}", old.short(), new.short())));
+    }
     environment(before, after, lines);
     let changed =
         after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));

@@ -1,7 +1,7 @@
 //! The server's side of builds: requests are repeated until a result with its whole log is stored.
 
 use host_proto::join::JoinAnswer;
-use host_proto::task::{Build, Outcome, TaskLog, TaskResult};
+use host_proto::task::{Build, Outcome, Status, TaskLog, TaskResult};
 use host_proto::{Secret, ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -93,11 +93,8 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     world.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_platform() {
-    let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+/// An amd64 host and an arm64 host that can build, with their names and platforms.
+async fn mixed_fleet(world: &World, api: &Api<'_>) -> Vec<(&'static str, &'static str, SimHost)> {
     let mut hosts = Vec::new();
     for (name, arch, platform) in [("h1", "x86_64", "linux/amd64"), ("h2", "aarch64", "linux/arm64")] {
         let machine = Machine::named(name);
@@ -112,6 +109,15 @@ async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_pl
         }
         hosts.push((name, platform, host));
     }
+    hosts
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_platform() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let mut hosts = mixed_fleet(&world, &api).await;
     let mut ids = Vec::new();
     for (name, platform, host) in &mut hosts {
         let text =
@@ -123,6 +129,80 @@ async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_pl
         let build = next_build(host).await;
         assert_eq!(build.recipe.platform.as_deref(), Some(*platform));
         ids.push(build.id.to_string());
+    }
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_runs_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let hosts = mixed_fleet(&world, &api).await;
+    let text = format!(
+        "x-muster: {{build: {{registry: r.example/acme}}}}\nservices:\n  \
+         web: {{build: '{GIT}', image: app, deploy: {{mode: global}}}}\n  \
+         worker: {{image: app, platform: linux/arm64}}"
+    );
+    let body = |ids: &[String]| {
+        Some(json!({"files": [{"name": "compose.yaml", "text": text}], "build": {"ids": ids}}))
+    };
+    let (status, started) = api.call("POST", "/projects/shop/builds", body(&[])).await;
+    assert!(status.is_success() && started["items"].as_array().unwrap().len() == 2, "{started}");
+    let (mut ids, mut running) = (Vec::new(), Vec::new());
+    for (name, platform, mut host) in hosts {
+        let (status, early) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
+        assert!(status == StatusCode::CONFLICT && early.to_string().contains("not built"), "{early}");
+        let Build { id, recipe, .. } = next_build(&mut host).await;
+        assert_eq!(recipe.platform.as_deref(), Some(platform));
+        let digest = format!("sha256:{}", name[1..].repeat(64));
+        let outcome =
+            Outcome { status: Status::Succeeded, digest: Some(digest.clone()), ..Outcome::default() };
+        host.say(ToServer::BuildResult(TaskResult { id: id.clone(), log_size: 0, outcome })).await;
+        while !matches!(next_task_message(&mut host).await, ToAgent::ResultAck(_)) {}
+        ids.push(id.to_string());
+        running.push((digest, host.seen.clone(), tokio::spawn(host.live())));
+    }
+    let (status, begun) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
+    assert_eq!(status, StatusCode::CREATED, "{begun}");
+    assert_eq!(api.outcome(&begun["id"]).await.state, "done");
+    for ((digest, seen, _), count) in running.iter().zip([1, 2]) {
+        let replicas = seen.lock().unwrap().last().replicas.clone();
+        let images: Vec<_> = replicas.into_iter().map(|it| (it.image.reference, it.image.digest)).collect();
+        assert_eq!(images, vec![(format!("r.example/acme/shop-web@{digest}"), Some(digest.clone())); count]);
+    }
+    // The finished build of a host that is away stays in use, so nothing is replaced.
+    running[1].2.abort();
+    testkit::until_async("the end", async || api.host("h2").await.address.is_none()).await;
+    assert_eq!(api.call("POST", "/projects/shop/deployments", body(&ids)).await.0, StatusCode::NO_CONTENT);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_platforms_that_a_service_can_run_on_are_built() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let _hosts = mixed_fleet(&world, &api).await;
+    let (amd, arm, both) = ("linux/amd64", "linux/arm64", "platforms: [linux/amd64, linux/arm64]");
+    for (builder, build, service, expected) in [
+        ("", "", "", vec![amd, arm]),
+        ("", "", "platform: linux/arm64", vec![arm]),
+        ("", "platforms: [linux/arm64/v8, linux/s390x]", "", vec!["linux/arm64/v8"]),
+        ("host: h1", both, "volumes: ['data:/data']", vec![amd]),
+        ("host: h2", "", "", vec![arm]),
+        ("host: h2", both, "", vec![amd, arm]),
+    ] {
+        let text = format!(
+            "x-muster: {{build: {{{builder}}}}}\nvolumes: {{data: {{}}}}\n\
+             services: {{web: {{build: {{context: '{GIT}', {build}}}, {service}}}}}"
+        );
+        let body = json!({"files": [{"name": "compose.yaml", "text": text}], "build": {}});
+        let (_, plan) = api.call("POST", "/projects/shop/plan", Some(body)).await;
+        let lines = plan["text"].as_array().unwrap_or_else(|| panic!("{plan}")).iter();
+        let prefix = "* web: build muster.internal/shop/web for ";
+        let built: Vec<_> = lines.filter_map(|it| it.as_str()?.strip_prefix(prefix)).collect();
+        assert_eq!(built, expected, "{text}: {plan}");
     }
     world.stop().await;
 }

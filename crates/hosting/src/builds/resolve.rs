@@ -7,12 +7,13 @@ use api::uploads::DeployRequest;
 use compose::{Problem, Severity};
 use host_proto::desired::is_sha256;
 use host_proto::task::{BUILT_IN_REGISTRY, Recipe, Source, is_remote};
-use model::hosting::{Host, HostMode, ProjectWorld, Task, TaskKind};
+use model::hosting::{HostMode, Task, TaskKind};
 use model::service::{ContainerSpec, ImageRef, Pull};
 use scheduler::{Presence, platform};
 use server_base::clock;
 use store::hosting::tasks::TaskFilter;
 
+use super::platforms::Fleet;
 use crate::services::Services;
 use crate::services::deploy::{DeployError, Wish};
 
@@ -37,6 +38,18 @@ impl Needed {
     pub(crate) fn image(&self) -> Option<String> {
         self.task.as_ref()?.image()
     }
+
+    /// What a plan says about building it.
+    pub(crate) fn plan_line(&self) -> String {
+        let platform = self.recipe.platform.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+        format!("* {}: build {}{platform}", self.service, self.repository)
+    }
+
+    /// The pushed image, or a placeholder.
+    fn reference(&self) -> Result<ImageRef, DeployError> {
+        let image = self.image().unwrap_or_else(|| format!("{}:pending", self.repository));
+        image.parse().map_err(|error| DeployError::Input(format!("{}: {error}", self.service)))
+    }
 }
 
 impl Services {
@@ -54,10 +67,11 @@ impl Services {
             inputs
         });
         let (mut all, mut images): (Vec<Needed>, _) = (Vec::new(), BTreeMap::new());
-        let (hosts, world) = match compose.services.iter().any(|it| it.build.is_some()) {
-            true => (self.store.hosts().await?, self.store.project(project).await?),
-            false => Default::default(),
-        };
+        if compose.services.iter().all(|it| it.build.is_none()) {
+            return Ok((wish, all));
+        }
+        let fleet = self.fleet(project, compose.builder.host.clone()).await?;
+        let (services, registry) = (compose.services.clone(), compose.builder.registry.as_deref());
         for service in &mut compose.services {
             let Some(build) = service.build.take() else { continue };
             let files = inputs.services.get(&service.name);
@@ -66,72 +80,49 @@ impl Services {
                 compose.warnings.push(pulled(service));
                 continue;
             }
-            let mut recipe = recipe(&service.name, &build, files)?;
-            let target =
-                self.target_platform(&hosts, world.as_ref(), service, compose.builder.host.as_deref());
-            let platform = target.map(|it| recipe.platform.get_or_insert(it).clone());
-            let registry = compose.builder.registry.as_deref();
-            let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
-            let fingerprint = hex::encode(self.sealer.fingerprint("build", &text));
-            let index = match all.iter().position(|it| it.fingerprint == fingerprint) {
-                Some(index) => index,
-                None => {
-                    let task = self.reusable(project, &fingerprint, &recipe, &inputs).await?;
-                    let repository = repository(registry, project, &service.name);
-                    all.push(Needed {
-                        service: service.name.clone(),
-                        fingerprint,
-                        repository,
-                        recipe,
-                        build,
-                        task,
-                    });
-                    all.len() - 1
-                }
+            let (recipe, name) = (recipe(&service.name, &build, files)?, &service.spec.container.image);
+            let runs_it = |it: &&compose::Service| {
+                it.name == service.name || (it.build.is_none() && it.spec.container.image == *name)
             };
-            let image = all[index].image().unwrap_or_else(|| format!("{}:pending", all[index].repository));
-            let image: ImageRef =
-                image.parse().map_err(|error| DeployError::Input(format!("{}: {error}", service.name)))?;
-            let container = &mut service.spec.container;
-            images.insert(container.image.to_string(), (image.clone(), platform.clone()));
-            use_built(container, image, platform);
+            let mut built = Built::new();
+            for (platform, is_required) in fleet.platforms(&build, services.iter().filter(runs_it)) {
+                let recipe =
+                    Recipe { platform: platform.clone().or(recipe.platform.clone()), ..recipe.clone() };
+                let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
+                let fingerprint = hex::encode(self.sealer.fingerprint("build", &text));
+                let task = self.reusable(project, &fingerprint, &recipe, &inputs).await?;
+                if !is_required && task.as_ref().and_then(Task::image).is_none() {
+                    continue;
+                }
+                let index = all.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
+                    let repository = repository(registry, project, &service.name);
+                    let (service, build) = (service.name.clone(), build.clone());
+                    all.push(Needed { service, fingerprint, repository, recipe, build, task });
+                    all.len() - 1
+                });
+                built.insert(platform, all[index].reference()?);
+            }
+            let name = name.to_string();
+            use_built(&mut service.spec.container, &built);
+            images.insert(name, built);
         }
         // Other services can name a built image, as they can under Compose.
         for container in compose.services.iter_mut().map(|it| &mut it.spec.container) {
-            if let Some((image, platform)) = images.get(&container.image.to_string()).cloned() {
-                use_built(container, image, platform);
+            if let Some(built) = images.get(&container.image.to_string()) {
+                use_built(container, built);
             }
         }
         Ok((wish, all))
     }
 
-    /// The platform of the host that a service is most likely to run on. `None` if all hosts are amd64, so that the
-    /// fingerprints of builds without a platform stay valid there.
-    fn target_platform(
-        &self,
-        hosts: &[Host],
-        world: Option<&ProjectWorld>,
-        service: &compose::Service,
-        builder: Option<&str>,
-    ) -> Option<String> {
-        if hosts.iter().all(|it| platform::is_native(it, "linux/amd64")) {
-            return None;
-        }
-        let home = world.map(ProjectWorld::hosts).unwrap_or_default();
-        let own = world.and_then(|it| Some(it.replicas_of(&it.service(&service.name)?.id)));
-        let own: Vec<_> = own.into_iter().flatten().map(|it| &it.host_id).collect();
-        let allowed = hosts.iter().filter(|it| scheduler::place::admits(&service.spec.placement, it));
-        platform::of_host(allowed.max_by_key(|host| {
-            let available = host.mode == HostMode::Normal
-                && self.live.for_decisions(&host.id).presence == Presence::Online;
-            (
-                available,
-                own.contains(&&host.id),
-                home.contains(&host.id),
-                builder == Some(&host.name),
-                std::cmp::Reverse(&host.id),
-            )
-        })?)
+    async fn fleet(&self, project: &str, builder: Option<String>) -> Result<Fleet, DeployError> {
+        let hosts = self.store.hosts().await?.into_iter().map(|host| {
+            let is_online = self.live.for_decisions(&host.id).presence == Presence::Online;
+            let is_available = is_online && host.mode == HostMode::Normal && host.facts.docker.is_some();
+            (host, is_available)
+        });
+        let hosts = hosts.collect();
+        Ok(Fleet { hosts, world: self.store.project(project).await?, builder })
     }
 
     /// The build to use: one that the request names, else the latest with the same inputs. What a URL leads to can
@@ -166,9 +157,20 @@ impl Services {
     }
 }
 
-fn use_built(container: &mut ContainerSpec, image: ImageRef, platform: Option<String>) {
-    (container.image, container.pull) = (image, Pull::Missing);
-    container.engine.platform = container.engine.platform.take().or(platform);
+/// The images of one `build:` section, by platform.
+type Built = BTreeMap<Option<String>, ImageRef>;
+
+fn use_built(container: &mut ContainerSpec, built: &Built) {
+    let wanted = container.engine.platform.as_deref().map(platform::architecture);
+    let own = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == wanted);
+    let Some((platform, image)) = own.or(built.first_key_value()) else { return };
+    (container.image, container.pull) = (image.clone(), Pull::Missing);
+    if built.len() > 1 && wanted.is_none() {
+        container.platform_images =
+            built.iter().filter_map(|(platform, image)| Some((platform.clone()?, image.clone()))).collect();
+    } else if wanted.is_none() {
+        container.engine.platform.clone_from(platform);
+    }
 }
 
 fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> Result<Recipe, DeployError> {

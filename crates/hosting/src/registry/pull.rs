@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use host_proto::id::HostId;
 use host_proto::task::{BUILT_IN_REGISTRY, Build};
 use model::hosting::TaskKind;
-use model::service::ServiceSpec;
+use model::service::{ImageRef, ServiceSpec};
 use store::StoreError;
 use store::hosting::tasks::TaskFilter;
 
@@ -35,15 +35,16 @@ pub(super) async fn allows(
 
 /// The tags and digests that a release names in a repository of the registry at `address`.
 fn references<'a>(spec: &'a ServiceSpec, address: &str, repository: &str) -> Vec<&'a str> {
-    let image = &spec.container.image;
-    let registry = image.registry().trim_end_matches(":443");
-    if ![BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry)
-        || image.repository() != repository
-    {
-        return Vec::new();
-    }
-    let named = image.digest().or(image.tag()).unwrap_or("latest");
-    spec.image_pins.values().map(String::as_str).chain([named]).collect()
+    let is_here = |image: &&ImageRef| {
+        let registry = image.registry().trim_end_matches(":443");
+        [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry)
+            && image.repository() == repository
+    };
+    let references = |image: &'a ImageRef| {
+        let named = image.digest().or(image.tag()).unwrap_or("latest");
+        spec.image_pins.values().map(String::as_str).chain([named])
+    };
+    spec.container.images().filter(is_here).flat_map(references).collect()
 }
 
 /// Whether a running build of the host names a repository: as its target, a base image, a cache or an argument.

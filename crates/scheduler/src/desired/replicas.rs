@@ -219,9 +219,10 @@ fn labels(project: &ProjectWorld, spec: &ServiceSpec, host: &Host) -> BTreeMap<S
 }
 
 fn image(spec: &ServiceSpec, host: &Host) -> wire::Image {
+    let image = crate::platform::image_on(&spec.container, host);
     wire::Image {
-        reference: spec.container.image.to_string(),
-        digest: spec.image_digest(&host.id).map(str::to_owned),
+        reference: image.to_string(),
+        digest: image.digest().or(spec.image_digest(&host.id)).map(str::to_owned),
         pull: match spec.container.pull {
             Pull::Missing => wire::Pull::Missing,
             Pull::Always => wire::Pull::Always,

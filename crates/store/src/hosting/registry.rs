@@ -334,21 +334,21 @@ fn add_releases(
         FROM service_release l JOIN service s ON s.id = l.service_id JOIN project p ON p.id = s.project_id";
     json::rows(&mut conn.prepare_cached(sql)?, [], |row| {
         let spec = projects::spec(row, 0)?;
-        let (image, repository) = (&spec.container.image, spec.container.image.repository().to_owned());
-        if image.registry() == DEFAULT_REGISTRY {
-            return Ok(());
-        }
-        let mut digests: Vec<_> =
-            image.digest().into_iter().chain(spec.image_pins.values().map(String::as_str)).collect();
-        let pinned = image.digest().is_some() || spec.image_pins.contains_key(model::service::ANY_HOST);
-        let tag = image.tag().filter(|_| !pinned).map(str::to_owned);
-        digests.extend(tag.clone().and_then(|tag| tags.get(&(repository.clone(), tag))).map(String::as_str));
-        digests.sort_unstable();
-        digests.dedup();
-        let used = ImageUse { release: row.get(1)?, newer: row.get(2)?, active: row.get(3)?, tag };
-        for digest in digests {
-            if let Some(manifest) = catalog.manifests.get_mut(&(repository.clone(), digest.to_owned())) {
-                manifest.releases.push(used.clone());
+        for image in spec.container.images().filter(|it| it.registry() != DEFAULT_REGISTRY) {
+            let repository = image.repository().to_owned();
+            let mut digests: Vec<_> =
+                image.digest().into_iter().chain(spec.image_pins.values().map(String::as_str)).collect();
+            let pinned = image.digest().is_some() || spec.image_pins.contains_key(model::service::ANY_HOST);
+            let tag = image.tag().filter(|_| !pinned).map(str::to_owned);
+            digests
+                .extend(tag.clone().and_then(|tag| tags.get(&(repository.clone(), tag))).map(String::as_str));
+            digests.sort_unstable();
+            digests.dedup();
+            let used = ImageUse { release: row.get(1)?, newer: row.get(2)?, active: row.get(3)?, tag };
+            for digest in digests {
+                if let Some(manifest) = catalog.manifests.get_mut(&(repository.clone(), digest.to_owned())) {
+                    manifest.releases.push(used.clone());
+                }
             }
         }
         Ok(())

@@ -70,7 +70,7 @@ pub(super) async fn plan(
         let mut plan = context.services.plan(&name, &wish).await?.told();
         let pending = builds.iter().filter(|it| it.image().is_none());
         let at = plan.destructive.len();
-        plan.text.splice(at..at, pending.map(|it| format!("* {}: build {}", it.service, it.repository)));
+        plan.text.splice(at..at, pending.map(|it| it.plan_line()));
         Ok(plan)
     };
     match planned.await {
