@@ -13,12 +13,16 @@ from typing import Any
 
 from muster import Muster
 from supervised import fixed_port
-from world import BIN, CACHE, Child, Failed, World, check, wait_for
+from world import BIN, CACHE, FULL, Child, Failed, World, check, wait_for
 
 Json = dict[str, Any]
 TOOLS = CACHE / "tools/kubernetes-1.34/bin"
 MANAGED, REPORTING = "opentelemetry.io/opamp-managed", "opentelemetry.io/opamp-reporting"
 COLLECTORS = "/apis/opentelemetry.io/v1beta1/namespaces/default/opentelemetrycollectors"
+
+
+def unready() -> str | None:
+    return "kube-apiserver or Helm is missing; run MUSTER_TEST_FULL=1 tools/bootstrap test" if FULL and not (TOOLS / "helm").exists() else None
 
 
 def resource(name: str, image: str, label: str = MANAGED) -> Json:
@@ -50,7 +54,7 @@ class Cluster:
             f"--secure-port={self.port}", "--endpoint-reconciler-type=none", f"--cert-dir={self.ca.parent}",
             f"--token-auth-file={folder}/tokens.csv", f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
             "--service-account-issuer=https://127.0.0.1", "--service-cluster-ip-range=10.0.0.0/24",
-            "--disable-admission-plugins=ServiceAccount",
+            "--disable-admission-plugins=ServiceAccount", "--authorization-mode=RBAC",
         ], stop=signal.SIGKILL)
         self.kubeconfig.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
@@ -97,8 +101,8 @@ class Cluster:
 class Bridge:
     """The Bridge of a cluster, connected to our server."""
 
-    def __init__(self, cluster: Cluster, server: Muster, scheme: str) -> None:
-        self.cluster, self.server, self.scheme, self.starts = cluster, server, scheme, 0
+    def __init__(self, cluster: Cluster, server: Muster, scheme: str, settings: Json | None = None) -> None:
+        self.cluster, self.server, self.scheme, self.starts, self.settings = cluster, server, scheme, 0, settings or {}
         self.child = self.start()
 
     def start(self) -> Child:
@@ -109,7 +113,7 @@ class Bridge:
             "endpoint": self.server.url(self.scheme), "headers": {"Authorization": f"Bearer {self.server.enrolment}"},
             "capabilities": dict.fromkeys(capabilities, True), "heartbeatInterval": "1s",
             "listenAddr": "127.0.0.1:0", "healthListenAddr": "127.0.0.1:0", "kubeConfigFilePath": str(self.cluster.kubeconfig),
-            "description": {"non_identifying_attributes": {"start": f"s{self.starts}"}},
+            "description": {"non_identifying_attributes": {"start": f"s{self.starts}"}}, **self.settings,
         }))
         child = self.cluster.world.start("bridge", [BIN / "operator-opamp-bridge", "--config-file", config])
         self.uid = wait_for("the Bridge", lambda: self.server.agents(selector=f"start=s{self.starts}"), 120, 0.2)[0]["instance_uid"]

@@ -5,18 +5,14 @@ import os
 import random
 import subprocess
 
-from kubernetes import REPORTING, TOOLS, Bridge, Cluster, Json, resource
+from kubernetes import REPORTING, Bridge, Cluster, Json, resource, unready  # noqa: F401
 from muster import Muster, binary
-from world import FULL, World, check, equal, full_only, starts_first, wait_for
+from world import World, check, equal, full_only, starts_first, wait_for
 
 PLAIN = "receivers: {nop: }\nexporters: {nop: }\nservice: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}\n"
 ORIGINAL = {"a": "original", "b": "original", "c": "original"}
 AT_ONCE = {"batch_percent": 100, "strategy": {"soak_seconds": 0}}
 WITH_ROLLBACK = {"batch_percent": 100, "strategy": {"soak_seconds": 3600, "on_failure": "rollback"}}
-
-
-def unready() -> str | None:
-    return "kube-apiserver is missing; run MUSTER_TEST_FULL=1 tools/bootstrap test" if FULL and not TOOLS.exists() else None
 
 
 def start(world: World, scheme: str, *revisions: dict[str, str]) -> tuple[Muster, Cluster, Bridge]:
@@ -66,7 +62,9 @@ def test_bridge_over_http_keeps_and_restores_its_resources(world: World) -> None
     server.api("POST", f"{path}/revision", {"revision": 2, "batch_percent": 100, "strategy": {"soak_seconds": 0, "on_failure": "pause"}})
     bridge.until("in sync")
     cluster.create("d", "fourth")
+    uid = bridge.uid
     bridge.restart()
+    equal(bridge.uid, uid, "the instance_uid after a restart")
     bridge.until("in sync")
     wait_for("no drift", lambda: server.detail(bridge.uid)["drift"] == [])
     expected |= {"a": "two", "d": "fourth"}
@@ -76,6 +74,61 @@ def test_bridge_over_http_keeps_and_restores_its_resources(world: World) -> None
     equal({line.rpartition(": ")[2] for line in plan if "): " in line}, {"default/a"}, f"deletions in {plan}")
     del expected["a"]
     wait_for("the deletion", lambda: equal(cluster.images(), expected, "images") or True)
+
+
+@full_only
+@starts_first
+def test_bridge_import_change_roll_out_fail_and_roll_back(world: World) -> None:
+    server, cluster, bridge = start(world, "ws")
+    cluster.create("watched", "theirs", REPORTING)
+    uid = bridge.uid
+    wait_for("the new resource in its health", lambda: "default/watched" in server.detail(uid)["health"]["components"])
+    cli(server, "agents", "label", uid, "cluster=prod", "--yes")
+    bridge.restart()
+    equal((bridge.uid, [it["labels"] for it in server.agents()]), (uid, [{"cluster": "prod"}]), "the Bridge after a restart")
+
+    def specs() -> Json:
+        return {name: (item["metadata"]["uid"], item["spec"]) for name, item in cluster.resources().items()}
+
+    def settled(revision: int) -> None:
+        wait_for(f"revision {revision}", lambda: bridge.until("in sync")["revision"] == revision, 120)
+        wait_for("no drift", lambda: equal(server.detail(uid)["drift"], [], "drift") or True)
+
+    before = specs()
+    cli(server, "configs", "import", "prod", "--from-agent", uid)
+    files = {file["name"]: file["body"] for file in server.api("GET", "/api/v1/configs/prod")["files"]}
+    equal(sorted(files), ["default/a", "default/b", "default/c"], "the imported files")
+    check(not any(word in files["default/a"] for word in ("status:", "resourceVersion", "uid:")), files["default/a"])
+    cli(server, "assignments", "create", "prod", "-l", "cluster=prod", "--soak", "0", "--yes", "--wait")
+    settled(1)
+    equal({name: one[0] for name, one in specs().items()}, {name: one[0] for name, one in before.items()}, "UIDs after the import")
+    before = specs()
+
+    def save(name: str, old: str, new: str) -> None:
+        check(old in files[name], f"{old} is in {files[name]}")
+        files[name] = files[name].replace(old, new)
+        (world.folder / "prod/default").mkdir(parents=True, exist_ok=True)
+        for path, body in files.items():
+            (world.folder / f"prod/{path}.yaml").write_text(body)
+        cli(server, "configs", "apply", "prod", "-f", str(world.folder / "prod"))
+
+    save("default/a", "debug: {}", "debug: {verbosity: detailed}")
+    changes = server.api("GET", "/api/v1/configs/prod/diff?from=1&to=2")["changes"]
+    equal([(it["name"], it["detail"]) for it in changes], [("default/a: debug", "verbosity added")], "the diff")
+    server.api("POST", "/api/v1/assignments/1/revision", {"revision": 2, **AT_ONCE})
+    settled(2)
+    before["a"][1]["config"]["exporters"]["debug"] = {"verbosity": "detailed"}
+    equal(specs(), before, "the resources after one change")
+
+    # The API server takes the change to c and refuses the one to b.
+    files["default/c"] = files["default/c"].replace("image: original", "image: next")
+    save("default/b", "mode: deployment", "mode: deploymnet")
+    server.api("POST", "/api/v1/assignments/1/revision", {"revision": 3, **WITH_ROLLBACK})
+    wait_for("the rollback", lambda: server.api("GET", "/api/v1/assignments/1")["state"] == "rolled back", 120)
+    settled(2)
+    equal(specs(), before, "the resources after the rollback")
+    pipelines = server.api("GET", f"/api/v1/agents/{uid}/pipelines")["pipelines"]
+    equal([it["name"] for it in pipelines], [f"default/{name}: logs" for name in ("a", "b", "c", "watched")], "the pipelines")
 
 
 @full_only

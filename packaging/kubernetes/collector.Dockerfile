@@ -1,0 +1,8 @@
+# The Collector with Muster's supervisor as its main process, for collector.yaml.
+ARG MUSTER=muster:0.2.0
+FROM ${MUSTER} AS muster
+
+FROM otel/opentelemetry-collector-contrib:0.164.0
+COPY --from=muster /usr/bin/muster /usr/bin/muster
+ENTRYPOINT ["/usr/bin/muster"]
+CMD ["supervisor", "--config", "/etc/muster/supervisor.yaml"]
