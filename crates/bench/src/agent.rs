@@ -150,7 +150,16 @@ impl Agent {
         hash: &[u8],
         healthy: Option<bool>,
     ) -> anyhow::Result<()> {
-        let message = self.voice.applied(hash, healthy);
+        self.send(target, |voice| voice.applied(hash, healthy)).await
+    }
+
+    /// Sends a message without waiting for its answer.
+    pub(super) async fn send(
+        &mut self,
+        target: &Target,
+        message: impl FnOnce(&mut Voice) -> Vec<u8>,
+    ) -> anyhow::Result<()> {
+        let message = message(&mut self.voice);
         let mut bytes = head(self.transport, target, message.len());
         bytes.extend_from_slice(&message);
         self.stream.send(&bytes).await?;

@@ -90,6 +90,11 @@ impl Voice {
         message.encode_to_vec()
     }
 
+    /// Its last message.
+    pub(super) fn goodbye(&self) -> Vec<u8> {
+        AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() }.encode_to_vec()
+    }
+
     /// The full first report, exactly [`REPORT_BYTES`] long.
     pub(super) fn report(&mut self) -> Vec<u8> {
         let name = hex::encode(&self.uid[10..]);

@@ -1,6 +1,8 @@
 //! `muster bench rollout`: rolls out a revision that turns agents unhealthy some seconds after they applied it, with
 //! automatic rollback and otherwise the defaults. The agents themselves count who got it and who returned.
 
+mod churn;
+
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -19,7 +21,7 @@ use super::target::Target;
 
 /// How long after APPLIED the bad revision turns an agent unhealthy.
 const FAILS_AFTER: Duration = Duration::from_secs(5);
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_secs(900);
 const LOOK: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
@@ -27,6 +29,9 @@ pub(super) struct RolloutArgs {
     /// Number of simulated agents
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(10..=100_000))]
     agents: u32,
+    /// Instead, roll out this many good and bad revisions while 2% of the agents are replaced each minute
+    #[arg(long, value_name = "ROUNDS", conflicts_with = "json")]
+    churn: Option<u32>,
     /// Print results as JSON
     #[arg(long)]
     json: bool,
@@ -47,6 +52,9 @@ struct Tally {
 
 pub(super) fn run(args: &RolloutArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if let Some(rounds) = args.churn {
+        return runtime.block_on(churn::measure(args.agents as usize, rounds));
+    }
     let (harmed, recovery) = runtime.block_on(measure(args.agents as usize))?;
     let (agents, seconds) = (args.agents, recovery.as_secs_f64());
     let text = match args.json {

@@ -286,3 +286,96 @@ async fn an_invalid_strategy_names_its_field_and_changes_nothing() {
     }
     assert_eq!(operator.done("GET", "/assignments", Value::Null).await["total"], 0);
 }
+
+async fn leave(agent: &mut Poller) {
+    agent.state.health =
+        Some(wire::ComponentHealth { last_error: "Supervisor is shutdown".into(), ..Default::default() });
+    agent.poll().await;
+    agent.state.agent_disconnect = Some(Default::default());
+    agent.poll().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_goodbye_is_no_failure_and_the_coverage_outlasts_the_rollout() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut raw = settings(dir.path());
+    raw.rollout_patience = "1s".into();
+    let world = World::with(raw).await;
+    let operator = first(&world).await;
+    let mut agents =
+        [poller(&world, 1, &[]).await, poller(&world, 2, &[]).await, poller(&world, 3, &[]).await];
+    config(&operator, GOOD).await;
+    assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
+    for agent in &mut agents {
+        apply(agent).await;
+    }
+    until_phase(&operator, 1, "soaking").await;
+    leave(&mut agents[0]).await;
+    operator.done("POST", "/assignments/1/pause", json!({})).await;
+    leave(&mut agents[1]).await;
+    operator.done("PATCH", ASSIGNMENT, json!({ "strategy": { "soak_seconds": 3 } })).await;
+    operator.done("POST", "/assignments/1/resume", Value::Null).await;
+    let end = operator.when("the end", ASSIGNMENT, |one| one["state"] != "rolling").await;
+    let gates = &end["gates"];
+    assert_eq!(json!([end["state"], gates["agents"], gates["telemetry"]]), json!(["done", 3, 0]), "{end}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_component_that_turns_unhealthy_under_a_healthy_root_stops_the_rollout() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    let mut agent = poller(&world, 1, &[]).await;
+    let report = async |agent: &mut Poller, exports: bool| {
+        let node = |healthy| wire::ComponentHealth { healthy, ..Default::default() };
+        let parts = [("exporter:broken".into(), node(false)), ("exporter:otlp".into(), node(exports))];
+        let pipeline = wire::ComponentHealth { component_health_map: parts.into(), ..node(true) };
+        agent.state.health.as_mut().unwrap().component_health_map =
+            [("pipeline:logs".into(), pipeline)].into();
+        agent.poll().await;
+    };
+    report(&mut agent, true).await;
+    config(&operator, GOOD).await;
+    assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
+    apply(&mut agent).await;
+    operator.when("the gate", ASSIGNMENT, |one| one["gates"]["components"] == 1).await;
+    report(&mut agent, false).await;
+    let pause = &until_state(&operator, ASSIGNMENT, "paused").await["pause"];
+    let text = "its component pipeline:logs / exporter:otlp became unhealthy";
+    assert_eq!([&pause["kind"], &pause["text"]], ["health lost", text]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revision_that_a_supervisor_rejects_is_offered_to_nobody_until_an_operator_resumes() {
+    use wire::Message as _;
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    let mut agent = poller(&world, 1, &[]).await;
+    let check = json!({ "selector": "", "files": file(GOOD) });
+    assert_eq!(operator.call("POST", "/agents/validate-config", check).await.0, 409);
+    let capabilities = vec![model::remote_config::VALIDATE_CAPABILITY.to_owned()];
+    agent.state.custom_capabilities = Some(wire::CustomCapabilities { capabilities });
+    agent.poll().await;
+    config(&operator, POISON).await;
+    assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
+    let request = found("a request", async || agent.poll().await.custom_message).await;
+    let candidate = wire::AgentRemoteConfig::decode(request.data.clone()).unwrap();
+    assert_eq!(candidate.config.unwrap().config_map.into_values().next().unwrap().body, POISON);
+    let response = wire::RemoteConfigStatus {
+        last_remote_config_hash: candidate.config_hash,
+        status: wire::RemoteConfigStatuses::Failed.into(),
+        error_message: "unknown key".into(),
+    };
+    agent.state.custom_message =
+        Some(wire::CustomMessage { data: response.encode_to_vec().into(), ..request });
+    agent.poll().await;
+    let paused = until_state(&operator, ASSIGNMENT, "paused").await;
+    assert!(
+        paused["pause"]["text"].as_str().unwrap().ends_with("no agent was offered it: unknown key"),
+        "{paused}"
+    );
+    assert_eq!(agent.poll().await.remote_config, None);
+    operator.done("POST", "/assignments/1/resume", Value::Null).await;
+    assert_eq!(apply(&mut agent).await, POISON);
+}

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
+use model::remote_config::METRICS_CAPABILITY;
 use model::trust::{Denied, Presented};
 use model::{ServerEpoch, SessionEpoch, Transport, UnixMillis};
 use opamp_proto::{InstanceUid, Part, wire};
@@ -191,7 +192,10 @@ impl Handler for Endpoint {
     }
 
     fn custom_message(&self, agent: &Arc<LiveAgent>, message: wire::CustomMessage) {
-        self.custom_messages.received(agent, message);
+        match message.capability == METRICS_CAPABILITY {
+            true => self.configs.relayed_metrics(agent, &message.data),
+            false => self.custom_messages.received(agent, message),
+        }
     }
 
     fn connection_settings_requested(
@@ -213,6 +217,9 @@ impl Handler for Endpoint {
         tracing::debug!(agent = %agent.instance_uid(), ?why, "agent {} disconnected", agent.instance_uid());
         if matches!(why, Disconnect::Moved) || agent.data().session() == 0 {
             return;
+        }
+        if matches!(why, Disconnect::Goodbye) {
+            self.configs.departed(agent);
         }
         let now = clock::now();
         let heard = clock::of_system(agent.last_heard());
