@@ -188,9 +188,7 @@ impl App {
         let base = self.context(self.about(&listeners)?, stopping.clone());
         let agents = self.fleet.start(&base, listeners.opamp)?;
         server_base::start(&base);
-        if let Some(retention) = self.config.audit_retention {
-            base.spawn(server_base::expire_audit(self.store.clone(), retention));
-        }
+        base.spawn(server_base::retention::run(self.store.clone(), self.config.retention));
         let mut context = Context {
             base,
             fleet: self.fleet.clone(),

@@ -58,6 +58,12 @@ pub struct RawConfig {
     pub agent_expiry: String,
     /// `--audit-retention`: how long audit entries are kept; 0: forever.
     pub audit_retention: String,
+    /// `--release-retention`: the same for releases.
+    pub release_retention: String,
+    /// `--deployment-retention`: the same for deployments.
+    pub deployment_retention: String,
+    /// `--revision-retention`: the same for revisions.
+    pub revision_retention: String,
     /// `--rollout-patience`: how long a rollout waits for agents that left before they answered, such as `5m`; 0: without
     /// end, where nobody else of the batch is left.
     pub rollout_patience: String,
@@ -100,7 +106,7 @@ pub struct Config {
     pub(crate) max_message: MessageLimit,
     pub(crate) max_agents: Option<u64>,
     pub(crate) agent_expiry: Option<Duration>,
-    pub(crate) audit_retention: Option<Duration>,
+    pub(crate) retention: store::Retention,
     pub(crate) rollout_patience: Option<Duration>,
     pub(crate) timers: hosting::Timers,
     pub(crate) public_metrics: bool,
@@ -188,6 +194,9 @@ impl RawConfig {
             max_agents: 0,
             agent_expiry: "30d".to_owned(),
             audit_retention: "0".to_owned(),
+            release_retention: "0".to_owned(),
+            deployment_retention: "0".to_owned(),
+            revision_retention: "0".to_owned(),
             rollout_patience: "5m".to_owned(),
             host_offline_after: "60s".to_owned(),
             failover_after: "2m".to_owned(),
@@ -206,6 +215,7 @@ impl RawConfig {
 
     /// Checks each setting and how they go together.
     pub fn check(self) -> Result<Config, ConfigError> {
+        let retention = retention(&self)?;
         let opamp_listen = address("--opamp-listen", &self.opamp_listen, 4320)?;
         let listen = address("--listen", &self.listen, 5050)?;
         if opamp_listen == listen && listen.port() != 0 {
@@ -272,7 +282,7 @@ impl RawConfig {
             max_message: max_message(&self.max_message)?,
             max_agents: (self.max_agents > 0).then_some(self.max_agents),
             agent_expiry: duration("--agent-expiry", &self.agent_expiry)?,
-            audit_retention: duration("--audit-retention", &self.audit_retention)?,
+            retention,
             rollout_patience: duration("--rollout-patience", &self.rollout_patience)?,
             timers: timers(&self.host_offline_after, &self.failover_after)?,
             public_metrics: self.public_metrics,
@@ -432,6 +442,15 @@ fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigEr
         Some(duration) => Ok(Some(duration)),
         None => wrong(flag, format!("invalid duration {text:?}; use one like 90s, 15m, 12h or 30d")),
     }
+}
+
+fn retention(raw: &RawConfig) -> Result<store::Retention, ConfigError> {
+    Ok(store::Retention {
+        audit: duration("--audit-retention", &raw.audit_retention)?,
+        releases: duration("--release-retention", &raw.release_retention)?,
+        deployments: duration("--deployment-retention", &raw.deployment_retention)?,
+        revisions: duration("--revision-retention", &raw.revision_retention)?,
+    })
 }
 
 fn timers(offline_after: &str, failover_after: &str) -> Result<hosting::Timers, ConfigError> {

@@ -98,7 +98,7 @@ fn count(text: &str) -> Result<u64, String> {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run the server
-    Server(ServerArgs),
+    Server(Box<ServerArgs>),
     /// Run a local development server with a demo agent
     Dev(DevArgs),
     /// Log in to a server and save it as a context
@@ -272,6 +272,15 @@ pub(crate) struct CommonArgs {
     /// Retention period for audit log entries (12h, 365d); 0 keeps them forever
     #[arg(long, env = "MUSTER_AUDIT_RETENTION", default_value = "0", value_name = "DURATION")]
     pub(crate) audit_retention: String,
+    /// Retention period for releases that are no longer used; 0 keeps them forever
+    #[arg(long, env = "MUSTER_RELEASE_RETENTION", default_value = "0", value_name = "DURATION")]
+    pub(crate) release_retention: String,
+    /// Retention period for finished deployments; 0 keeps them forever
+    #[arg(long, env = "MUSTER_DEPLOYMENT_RETENTION", default_value = "0", value_name = "DURATION")]
+    pub(crate) deployment_retention: String,
+    /// Retention period for revisions that are no longer used; 0 keeps them forever
+    #[arg(long, env = "MUSTER_REVISION_RETENTION", default_value = "0", value_name = "DURATION")]
+    pub(crate) revision_retention: String,
     /// How long a rollout waits for agents that disconnect before responding (90s, 15m, 12h); 0 for no limit
     #[arg(long, env = "MUSTER_ROLLOUT_PATIENCE", default_value = "5m", value_name = "DURATION")]
     pub(crate) rollout_patience: String,

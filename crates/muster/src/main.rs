@@ -35,7 +35,7 @@ fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<(), Failure> {
     let global = &cli.global;
     match cli.command {
-        Command::Server(args) => server::run(args, global.debug),
+        Command::Server(args) => server::run(*args, global.debug),
         Command::Dev(args) => dev::run(args, global.debug),
         Command::Login(args) => command::login(args, global),
         Command::Whoami(args) => command::whoami(&args, global),

@@ -190,16 +190,6 @@ fn item(record: AuditRecord) -> AuditItem {
     }
 }
 
-/// Deletes entries that are older than `retention`, at startup and then every hour.
-pub async fn expire(store: store::Store, retention: std::time::Duration) {
-    loop {
-        if let Err(error) = store.prune_audit(crate::clock::now().before(retention)).await {
-            tracing::warn!(error = &error as &dyn std::error::Error, "cannot delete old audit entries");
-        }
-        tokio::time::sleep(std::time::Duration::from_hours(1)).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod events;
 pub mod http;
 pub mod random;
+pub mod retention;
 pub mod secrets;
 pub mod tasks;
 mod webhooks;
@@ -34,8 +35,6 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(auth::routes::router())
         .merge(webhooks::routes::router())
 }
-
-pub use audit::expire as expire_audit;
 
 /// Starts the background tasks of every server. They end when the server stops.
 pub fn start(context: &Context) {

@@ -77,6 +77,7 @@ pub use packages::{PackageFile, PackageRow};
 pub use postgres::{DatabaseHealth, PostgresError, check_url, database_address, import, inspect, redact_url};
 pub use rejections::Rejection;
 pub use restarts::RestartRow;
+pub use retention::Retention;
 pub use secrets::SealedSecret;
 pub use sessions::{FIRST_LOGIN, NewSession};
 pub use store::Store;

@@ -1,4 +1,6 @@
-//! Deletes history that is older than its retention period.
+//! Deletes history that is older than its retention period, and never what is in use or needed for a rollback.
+
+use std::time::Duration;
 
 use model::UnixMillis;
 
@@ -6,20 +8,102 @@ use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Durability;
 
-/// Rows per transaction, so that other writes do not wait long.
-const BATCH: u32 = 2_000;
+/// How long history is kept; `None` is forever.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// Audit entries.
+    pub audit: Option<Duration>,
+    /// Releases of services, from their last use.
+    pub releases: Option<Duration>,
+    /// Deployments, from their end.
+    pub deployments: Option<Duration>,
+    /// Revisions of configurations and connection profiles, from their last use.
+    pub revisions: Option<Duration>,
+}
+
+// Each statement deletes one batch from before `?1`, so that other writes do not wait long.
+
+/// Spares the entries that [`Store::access_created_by`] reads, and those of [`ASSIGNED`].
+const AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
+    AND action NOT LIKE 'user.%' AND action NOT LIKE 'token.%' AND action NOT LIKE 'webhook.%'
+    AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%'
+    AND action NOT IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
+
+/// The audit entries that tell [`REVISIONS`] when a revision was last assigned.
+const ASSIGNED: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
+    AND action IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
+
+/// The newest release stays, so numbers are never reused. The last condition is the target of a plain rollback.
+const RELEASES: &str = "DELETE FROM service_release WHERE id IN (SELECT l.id FROM service_release l
+    WHERE EXISTS (SELECT 1 FROM service_release n
+        WHERE n.service_id = l.service_id AND n.number > l.number AND n.created_at < ?1)
+    AND l.id NOT IN (
+        SELECT coalesce(s.current, '') FROM service s
+        UNION SELECT release_id FROM replica
+        UNION SELECT coalesce(json_extract(details, '$.release_id'), '') FROM task WHERE finished_at IS NULL
+        UNION SELECT coalesce(i.from_release, '') FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
+            WHERE d.finished_at >= ?1
+        UNION SELECT coalesce(i.to_release, '') FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
+            WHERE d.finished_at >= ?1)
+    AND l.service_id NOT IN (
+        SELECT i.service_id FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id WHERE d.finished_at IS NULL)
+    AND (l.service_id, l.number) NOT IN (
+        SELECT g.service_id, max(g.number) FROM service_release g JOIN service s ON s.id = g.service_id
+        LEFT JOIN service_release c ON c.id = s.current
+        WHERE (c.id IS NULL OR g.number < c.number)
+            AND coalesce(CAST(json_extract(g.spec, '$.scale.count') AS BIGINT), 1) > 0
+            AND g.id IN (SELECT i.to_release FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
+                WHERE d.state = 'done')
+        GROUP BY g.service_id)
+    LIMIT 500)";
+
+/// A release's first successful deployment marks it as one to roll back to, and stays as long as the release.
+const DEPLOYMENTS: &str =
+    "DELETE FROM deployment WHERE id IN (SELECT id FROM deployment WHERE finished_at < ?1
+    AND id NOT IN (
+        SELECT max(id) FROM deployment GROUP BY project_id
+        UNION SELECT min(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
+            JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
+    LIMIT 500)";
+
+/// A plain rollback goes to the revision before the assigned one. Package versions are removed only by hand.
+const REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
+    SELECT r.id FROM config_revision r JOIN config c ON c.id = r.config_id WHERE c.kind <> 'package'
+    AND EXISTS (SELECT 1 FROM config_revision n WHERE n.config_id = r.config_id AND n.number > r.number AND n.created_at < ?1)
+    AND r.id NOT IN (
+        SELECT p.id FROM assignment a JOIN config_revision u ON u.id IN (a.settled_revision, a.target_revision)
+            JOIN config_revision p ON p.config_id = u.config_id AND p.number IN (u.number, u.number - 1)
+        UNION SELECT revision_id FROM assignment_grant
+        UNION SELECT coalesce(previous_revision, 0) FROM assignment_grant
+        UNION SELECT revision_id FROM agent_override
+        UNION SELECT revision_id FROM agent_baseline
+        UNION SELECT coalesce(revision_id, 0) FROM agent_config
+        UNION SELECT coalesce(revision_id, 0) FROM agent_slot
+        UNION SELECT p.id FROM assignment a JOIN audit e ON e.object = 'assignment/' || CAST(a.id AS TEXT)
+            JOIN config_revision p ON p.config_id = a.config_id AND p.number IN (
+                CAST(json_extract(e.before, '$.revision') AS BIGINT), CAST(json_extract(e.before, '$.settled_revision') AS BIGINT))
+            WHERE e.at >= ?1 AND e.action IN ('assignment.set-revision', 'assignment.done'))
+    AND r.hash NOT IN (SELECT remote_config_hash FROM agent WHERE remote_config_hash IS NOT NULL)
+    LIMIT 100)";
 
 impl Store {
-    /// Deletes the audit entries from before a time, except those that [`Store::access_created_by`] reads.
-    pub async fn prune_audit(&self, before: UnixMillis) -> Result<(), StoreError> {
-        let sql = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
-            AND action NOT LIKE 'user.%' AND action NOT LIKE 'token.%' AND action NOT LIKE 'webhook.%'
-            AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%' LIMIT ?2)";
-        while self
-            .write(Durability::Behind, 1, move |db| Ok(db.conn.execute(sql, (before.0, i64::from(BATCH)))?))
-            .await?
-            > 0
-        {}
+    /// Deletes the history that has outlived its period.
+    pub async fn prune_history(&self, retention: Retention, now: UnixMillis) -> Result<(), StoreError> {
+        let Retention { audit, releases, deployments, revisions } = retention;
+        let assigned = audit.and(audit.max(revisions));
+        let all = [
+            (RELEASES, releases),
+            (DEPLOYMENTS, deployments),
+            (REVISIONS, revisions),
+            (AUDIT, audit),
+            (ASSIGNED, assigned),
+        ];
+        for (sql, period) in all {
+            let Some(before) = period.map(|it| now.before(it).0) else { continue };
+            while self.write(Durability::Behind, 1, move |db| Ok(db.conn.execute(sql, [before])?)).await? > 0
+            {
+            }
+        }
         Ok(())
     }
 }

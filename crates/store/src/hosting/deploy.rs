@@ -218,6 +218,12 @@ fn next_number(db: &Db<'_>, service: &ServiceId) -> Result<i64, StoreError> {
 fn insert_item(db: &Db<'_>, id: i64, place: usize, item: &DeploymentItem) -> Result<(), StoreError> {
     let (outcome, reason) = super::steps::outcome(&item.outcome);
     debug_assert_eq!(item.outcome, ItemOutcome::Waiting);
+    // Retention may have deleted the target of a rollback since it was planned.
+    if let Some(to) = &item.to
+        && !db.conn.prepare_cached("SELECT 1 FROM service_release WHERE id = ?1")?.exists([to.as_str()])?
+    {
+        return Err(StoreError::Changed("project"));
+    }
     db.conn
         .prepare_cached(
             "INSERT INTO deployment_item (deployment_id, place, service_id, from_release, to_release, outcome, reason,

@@ -247,3 +247,40 @@ async fn a_preview_says_who_gets_it_and_who_does_not_and_why() {
     assert_eq!((outranked.outranked, outranked.gets), (4, 0));
     assert!(outranked.agents.iter().any(|one| one.outcome == O::Outranked(AssignmentId(3))));
 }
+
+#[tokio::test]
+async fn retention_spares_the_revisions_that_are_assigned_pinned_were_assigned_lately_or_a_rollback_needs() {
+    let world = open().await;
+    let (store, config) = (&world.store, config(&world).await);
+    for number in 2..=12_u8 {
+        let seen = Seen { revision: None, versions: Expected::Any };
+        store.add_revision("web", seen, revision(&[number], &format!("a: {number}")), entry()).await.unwrap();
+    }
+    let id = async |number| store.revision(config.id, number).await.unwrap().unwrap().0.id;
+    let day = |number: u64| NOW.after(std::time::Duration::from_hours(number * 24));
+    let assignment = Assignment { settled: Some(id(8).await), target: Some(id(10).await), ..new(&config) };
+    let made = store.create_assignment(assignment, entry()).await.unwrap();
+    let change = AssignmentChange { grant: vec![(uid(1), grant(id(5).await))], ..AssignmentChange::of(made) };
+    let before = serde_json::json!({ "revision": 2, "settled_revision": null });
+    let moved = store::AuditEntry::of_system(day(90), "assignment.set-revision", "assignment/1");
+    store.change_assignment(change, moved.with(Some(before), None)).await.unwrap().unwrap();
+    let pin = Override { uid: uid(2), revision: id(4).await, created_by: "ada".into(), created_at: NOW };
+    store.set_override(pin, entry()).await.unwrap();
+
+    let left = async |retention, on| {
+        store.prune_history(retention, day(on)).await.unwrap();
+        let mut numbers = Vec::new();
+        for number in 1..=12 {
+            numbers.extend(store.revision(config.id, number).await.unwrap().map(|_| number));
+        }
+        numbers
+    };
+    let days = |count: u64| Some(std::time::Duration::from_hours(count * 24));
+    let month = store::Retention { revisions: days(30), audit: days(1), ..Default::default() };
+    assert_eq!(left(store::Retention::default(), 200).await, Vec::from_iter(1..=12));
+    assert_eq!(left(month, 29).await, Vec::from_iter(1..=12));
+    for on in [100, 101] {
+        assert_eq!(left(month, on).await, [2, 4, 5, 7, 8, 9, 10, 12]);
+    }
+    assert_eq!(left(month, 200).await, [4, 5, 7, 8, 9, 10, 12]);
+}

@@ -1,13 +1,15 @@
 //! Releases of before they kept what their networks and volumes are: what their project said when it was asked last stays
 //! theirs, whatever it says from then on.
 
+use std::time::Duration;
+
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use model::UnixMillis;
-use model::hosting::{DeploymentItem, ItemOutcome, Project, ProjectWorld, Release, Service};
+use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Project, ProjectWorld, Release, Service};
 use model::service::{
     Attachment, ContainerSpec, FORMAT, NetworkSpec, Order, Placement, Scale, ServiceSpec, Shared, Update,
 };
-use store::{Expected, NewDeployment, Store};
+use store::{Expected, NewDeployment, ProjectWrite, Retention, Store, StoreError};
 
 use crate::world::{entry, open};
 
@@ -51,6 +53,10 @@ fn old_release(service: &Service, number: u8) -> Release {
 }
 
 async fn begin(store: &Store, service: &Service, version: u64, internal: bool, release: Release) {
+    store.begin_deployment(deployment(service, version, internal, release), entry()).await.unwrap();
+}
+
+fn deployment(service: &Service, version: u64, internal: bool, release: Release) -> NewDeployment {
     let project = Project {
         id: service.project_id.clone(),
         name: "shop".to_owned(),
@@ -66,7 +72,7 @@ async fn begin(store: &Store, service: &Service, version: u64, internal: bool, r
         to: Some(release.id.clone()),
         outcome: ItemOutcome::Waiting,
     };
-    let new = NewDeployment {
+    NewDeployment {
         writes: Vec::new(),
         project,
         source: None,
@@ -77,24 +83,27 @@ async fn begin(store: &Store, service: &Service, version: u64, internal: bool, r
         created_by: String::new(),
         message: String::new(),
         created_at: UnixMillis(0),
-    };
-    store.begin_deployment(new, entry()).await.unwrap();
+    }
 }
 
 fn says(world: &ProjectWorld) -> Vec<bool> {
     world.releases.values().map(|it| it.spec.shared.network("back").unwrap().internal).collect()
 }
 
-#[tokio::test]
-async fn what_an_older_release_did_not_keep_is_kept_before_its_project_says_otherwise() {
-    let world = open().await;
-    let service = Service {
+fn web() -> Service {
+    Service {
         id: ServiceId::generate(1, [1; 10]),
         project_id: ProjectId::generate(1, [1; 10]),
         name: "web".to_owned(),
         current: None,
         created_at: UnixMillis(0),
-    };
+    }
+}
+
+#[tokio::test]
+async fn what_an_older_release_did_not_keep_is_kept_before_its_project_says_otherwise() {
+    let world = open().await;
+    let service = web();
     begin(&world.store, &service, 0, true, old_release(&service, 1)).await;
     let read = async || world.store.project("shop").await.unwrap().unwrap();
     assert_eq!(says(&read().await), [true]);
@@ -104,4 +113,53 @@ async fn what_an_older_release_did_not_keep_is_kept_before_its_project_says_othe
     let all = world.store.releases(service.id.clone(), 10).await.unwrap();
     let all: Vec<_> = all.iter().map(|it| it.spec.shared.networks.clone()).collect();
     assert_eq!(all, [vec![back(false)], vec![back(true)]]);
+}
+
+fn day(number: u8) -> UnixMillis {
+    UnixMillis(i64::from(number) * 86_400_000)
+}
+
+/// Deploys a release on a day, with this outcome. A release of an earlier day is a rollback.
+async fn deploy(store: &Store, on: u8, number: u8, end: DeploymentState) -> Result<(), StoreError> {
+    let (service, world) = (web(), store.project("shop").await?);
+    let mut release = Release { created_at: day(on), ..old_release(&service, number) };
+    release.spec.scale = Scale::Replicas { count: u32::from(number != 4) };
+    let mut new = deployment(&service, world.as_ref().map_or(0, |it| it.project.version), false, release);
+    new.items[0].from = world.and_then(|it| it.services[0].current.clone());
+    new.releases.retain(|_| on == number);
+    let id = store.begin_deployment(NewDeployment { created_at: day(on), ..new }, entry()).await?.id;
+    let writes = vec![ProjectWrite::Deployment(id, end, None)];
+    store.write_steps(service.project_id, Expected::Any, writes, Vec::new(), day(on)).await.map(drop)
+}
+
+#[tokio::test]
+async fn retention_spares_the_releases_and_deployments_that_run_were_used_lately_or_a_rollback_needs() {
+    use DeploymentState::{Done, RolledBack, Running};
+    let world = open().await;
+    let store = &world.store;
+    let left = async |retention, on| {
+        store.prune_history(retention, day(on)).await.unwrap();
+        let releases = store.releases(web().id, 99).await.unwrap();
+        let deployments = store.deployments(None, i64::MAX, 99).await.unwrap();
+        let releases: Vec<_> = releases.iter().rev().map(|it| it.number).collect();
+        (releases, deployments.iter().rev().map(|it| it.id.0).collect::<Vec<_>>())
+    };
+    // Release 4 has no replicas, so a rollback from 6 goes to 3.
+    for (number, end) in (1..).zip([Done, Done, Done, Done, RolledBack, Done, RolledBack, RolledBack]) {
+        deploy(store, number, number, end).await.unwrap();
+    }
+    assert_eq!(left(Retention::default(), 200).await, ((1..=8).collect(), (1..=8).collect()));
+    let month = Some(Duration::from_hours(30 * 24));
+    let all = Retention { audit: month, releases: month, deployments: month, revisions: month };
+    assert_eq!(left(all, 30).await, ((1..=8).collect(), (1..=8).collect()));
+    deploy(store, 90, 1, Done).await.unwrap();
+    deploy(store, 91, 6, Done).await.unwrap();
+    assert_eq!(left(all, 100).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 9, 10]));
+    deploy(store, 101, 6, Running).await.unwrap();
+    assert_eq!(left(all, 200).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 11]));
+    deploy(store, 102, 6, Done).await.unwrap();
+    assert_eq!(left(all, 200).await, (vec![3, 6, 8], vec![3, 6, 12]));
+    assert!(store.good_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
+    let deleted = deploy(store, 201, 1, Done).await;
+    assert!(matches!(deleted, Err(StoreError::Changed(_))), "{deleted:?}");
 }

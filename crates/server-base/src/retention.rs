@@ -1,0 +1,15 @@
+//! Applies the retention periods.
+
+use std::time::Duration;
+
+use store::{Retention, Store};
+
+/// Deletes old history, at startup and then every hour.
+pub async fn run(store: Store, retention: Retention) {
+    loop {
+        if let Err(error) = store.prune_history(retention, crate::clock::now()).await {
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot delete old history");
+        }
+        tokio::time::sleep(Duration::from_hours(1)).await;
+    }
+}
