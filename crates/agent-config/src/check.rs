@@ -61,6 +61,7 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
                     Some(root) if resource::is_resource(&root) => {
                         remarks.extend(resource::remarks(&file.name, &root))
                     }
+                    _ if file.name == crate::layers::VARIABLES_FILE => {}
                     root => roots.extend(root),
                 }
             }

@@ -14,6 +14,7 @@ mod engine;
 mod generator;
 mod hosts;
 mod inventory;
+mod layers;
 mod limits;
 mod list;
 mod load;
@@ -56,6 +57,8 @@ enum Command {
     Packages(packages::PackagesArgs),
     /// Roll out a revision that fails late, and measure how far it gets and how fast it is rolled back
     Rollout(rollout::RolloutArgs),
+    /// Compare the cost of offers with layers and variables with that of a plain revision
+    Layers(layers::LayersArgs),
     /// Kill servers of a cluster on PostgreSQL, and measure how fast another leads and agents reconnect
     Cluster(cluster::ClusterArgs),
     /// Measure the latency of filtered lists over a million stored agents, on SQLite and PostgreSQL
@@ -131,6 +134,7 @@ pub fn run(args: Args) -> anyhow::Result<()> {
         Command::Compare(args) => compare::run(args),
         Command::Packages(args) => packages::run(&args),
         Command::Rollout(args) => rollout::run(&args),
+        Command::Layers(args) => layers::run(&args),
         Command::Cluster(args) => cluster::run(&args),
         Command::List(args) => list::run(&args),
         Command::Generator(args) => generator::run(&args),

@@ -92,6 +92,7 @@ impl Fleet {
         let (live, plan) = (self.live(uid).await, self.configs.plan());
         let place = config::place(live.as_ref(), stored);
         let (offered, drift) = match place.revision {
+            _ if plan.has_stacks() => self.rendered(uid, effective).await?,
             Some(id) => self.offered(id, effective).await?,
             None => (None, None),
         };
@@ -112,6 +113,17 @@ impl Fleet {
         let plan = self.configs.plan();
         let compare = move || config::compare(&plan, config, row, files, effective);
         Ok(tokio::task::spawn_blocking(compare).await.unwrap_or_default())
+    }
+
+    /// The same for an agent that may have layers or variables.
+    async fn rendered(
+        &self,
+        uid: InstanceUid,
+        effective: Option<Bytes>,
+    ) -> Result<(Option<Offered>, Option<Vec<Drift>>), StoreError> {
+        let (agent, plan) = (self.configs.stored_agent(uid).await?, self.configs.plan());
+        let compare = move || Some(config::with_drift(&plan, agent?.offered(&plan)?, effective));
+        Ok(tokio::task::spawn_blocking(compare).await.ok().flatten().unwrap_or_default())
     }
 
     /// How many agents are how far with their configuration.

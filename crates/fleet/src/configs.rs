@@ -4,13 +4,16 @@
 //! operators do, `preview` what they ask before, `live` reaches the agents of an assignment. Files and texts are in
 //! the store, what the API says of them in `routes::config_json`.
 //! `secrets` holds the values that offers are filled with, `rejections` the offers that agents could not apply.
+//! `stack` holds an agent's layers, `compose` merges them and fills in its variables, and `render` shows the result.
 //! `guard` checks every offer, `baselines` keeps what a rollback restores, and `impact` previews what would be removed.
 //! The same engine rolls out packages (`catalogue`) and connection settings (`profile`), which `offers` delivers.
 //! An operator's change is durable before it is in the plan, and in the plan before an agent hears of it.
 
 mod baselines;
+mod candidate;
 pub(crate) mod catalogue;
 mod change;
+mod compose;
 mod damped;
 mod decide;
 mod failures;
@@ -27,9 +30,11 @@ mod plan;
 mod preview;
 mod profile;
 mod rejections;
+pub(crate) mod render;
 mod rollouts;
 pub(crate) mod routes;
 mod secrets;
+mod stack;
 mod token_labels;
 
 use std::collections::HashMap;
@@ -80,7 +85,10 @@ impl News {
     }
 
     fn with_fault(self) -> Self {
-        let fault = (self.place.state == ConfigState::Failed).then(|| Box::new(self.place.clone()));
+        // The state of a base is that of the whole agent, which a layer may have failed.
+        let is_at_fault =
+            self.place.state == ConfigState::Failed && self.standing != Some(Standing::Applying);
+        let fault = is_at_fault.then(|| Box::new(self.place.clone()));
         Self { fault, ..self }
     }
 }

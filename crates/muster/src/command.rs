@@ -29,6 +29,7 @@ mod login;
 mod packages;
 mod progress;
 mod reach;
+mod render;
 mod resources;
 mod rollout;
 mod steer;

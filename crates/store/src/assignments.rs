@@ -73,7 +73,7 @@ const COLUMNS: &str =
     "id, config_id, selector, priority, state, settled_revision, target_revision, batch_percent,
     batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version,
     coalesce(rollout_percent, batch_percent), (SELECT kind FROM config c WHERE c.id = config_id),
-    strategy, rollout_strategy, rollout_started_at, approved";
+    strategy, rollout_strategy, rollout_started_at, approved, is_layer";
 
 impl Store {
     /// All assignments, the oldest first.
@@ -116,8 +116,9 @@ impl Store {
             let sql = format!(
                 "INSERT INTO assignment (config_id, selector, priority, state, settled_revision, target_revision,
                      batch_percent, batch_size, batches, pause_kind, pause_agent, pause_text, created_by,
-                     created_at, updated_at, version, rollout_percent, strategy, rollout_strategy, rollout_started_at)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12, ?13, ?14, ?15)
+                     created_at, updated_at, version, rollout_percent, strategy, rollout_strategy, rollout_started_at,
+                     is_layer)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, NULL, NULL, NULL, ?10, ?11, ?11, 1, ?12, ?13, ?14, ?15, ?16)
                  RETURNING {COLUMNS}"
             );
             let values = crate::sql::params![
@@ -133,9 +134,10 @@ impl Store {
                 new.created_by,
                 new.created_at.0,
                 new.rollout_percent,
- to_json(&new.strategy)?,
- to_json(&new.rollout_strategy)?,
- new.rollout_started.0,
+                to_json(&new.strategy)?,
+                to_json(&new.rollout_strategy)?,
+                new.rollout_started.0,
+                new.slot.is_layer(),
             ];
             let made = db.conn.query_row(&sql, values, |row| Ok(assignment(row))).map_err(gone)??;
             audit::record(db, &entry.about(format!("assignment/{}", made.id)))?;
@@ -253,11 +255,17 @@ fn gone(error: crate::sql::Error) -> StoreError {
 fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
     let selector: String = row.get(2)?;
     let state: String = row.get(4)?;
+    let config = ConfigId(row.get(1)?);
+    let slot = match row.get(23)? {
+        true => Slot::Layer(config),
+        false => {
+            Slot::of(&row.get::<_, String>(18)?, config).ok_or(StoreError::Corrupt("kind of a resource"))?
+        }
+    };
     Ok(Assignment {
         id: AssignmentId(row.get(0)?),
-        config: ConfigId(row.get(1)?),
-        slot: Slot::of(&row.get::<_, String>(18)?, ConfigId(row.get(1)?))
-            .ok_or(StoreError::Corrupt("kind of a resource"))?,
+        config,
+        slot,
         selector: Selector::parse(&selector).map_err(|_| StoreError::Corrupt("selector"))?,
         priority: row.get(3)?,
         state: state.parse().map_err(|_| StoreError::Corrupt("assignment state"))?,

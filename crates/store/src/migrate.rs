@@ -35,6 +35,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0021_access.sql"),
     include_str!("../migrations/0022_adoption.sql"),
     include_str!("../migrations/0023_token_defaults.sql"),
+    include_str!("../migrations/0024_layers.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

@@ -1,5 +1,6 @@
 //! The Kubernetes OpAMP Bridge deletes what an offer lacks: no change deletes a resource that no operator asked to delete.
 
+mod layers;
 mod resources;
 mod sequences;
 mod sim;

@@ -29,6 +29,7 @@ mod idempotency;
 mod inventory;
 mod labels;
 mod large;
+mod layers;
 mod limits;
 mod login;
 mod lost_hosts;

@@ -73,6 +73,7 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/assignments/{id}/resume", Operator, json!({})),
         ("POST", "/assignments/{id}/abort", Operator, json!({})),
         ("GET", "/assignments/{id}/clear-preview", Viewer, none.clone()),
+        ("GET", "/agents/{uid}/config/rendered", Viewer, none.clone()),
         ("POST", "/agents/{uid}/config/preview", Viewer, json!({ "config": "not-there" })),
         ("GET", "/assignments/{id}/agents", Viewer, none.clone()),
         ("POST", "/assignments/{id}/approve", Operator, none.clone()),

@@ -2,11 +2,9 @@
 //! store otherwise.
 
 use agent_config::ConfigFiles;
-use agent_config::redact::redact_file;
 use agent_config::secret::Scrubber;
-use api::agents::{AgentConfig, ConfigFile, Drift, Offered};
+use api::agents::{AgentConfig, Drift, Offered};
 use bytes::Bytes;
-use model::states::Encoding;
 use model::{ConfigState, Place};
 use opamp_proto::InstanceUid;
 use store::{RevisionRow, StoredFile};
@@ -14,6 +12,7 @@ use store::{RevisionRow, StoredFile};
 use super::sessions::Session;
 use crate::configs::Plan;
 use crate::configs::checked;
+use crate::configs::render::masked;
 use crate::opamp::scrub;
 
 /// What was decided about an agent, where memory knows better than the store.
@@ -55,27 +54,25 @@ pub(super) fn compare(
     effective: Option<Bytes>,
 ) -> (Option<Offered>, Option<Vec<Drift>>) {
     let Ok(files) = checked(&files) else { return (None, None) };
-    let scrubber = &plan.secrets.scrubber;
     let offered = Offered {
         config,
         revision: row.number,
         hash: hex::encode(
             plan.revision(row.id).and_then(|known| known.offer()).map_or(&row.hash[..], |offer| offer.hash()),
         ),
-        files: files.iter().map(masked).collect(),
+        files: Vec::new(),
     };
-    (Some(offered), effective.and_then(|effective| differences(scrubber, &files, effective)))
+    with_drift(plan, (offered, files), effective)
 }
 
-fn masked(file: &agent_config::ConfigFile) -> ConfigFile {
-    let masked = redact_file(&file.content_type, &file.body);
-    ConfigFile {
-        name: file.name.clone(),
-        content_type: file.content_type.clone(),
-        redacted: masked.masked > 0,
-        body: masked.text,
-        encoding: Encoding::Utf8.into(),
-    }
+/// Adds the masked files to an offer, and compares them with the effective configuration.
+pub(super) fn with_drift(
+    plan: &Plan,
+    (offered, files): (Offered, ConfigFiles),
+    effective: Option<Bytes>,
+) -> (Option<Offered>, Option<Vec<Drift>>) {
+    let drift = effective.and_then(|effective| differences(&plan.secrets.scrubber, &files, effective));
+    (Some(Offered { files: masked(&files), ..offered }), drift)
 }
 
 fn differences(scrubber: &Scrubber, files: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use model::assignment::{ApprovalState, Fault, FaultKind, Given, Strategy, rollout::batch_size};
 use model::{
-    Assignment, AssignmentId, AssignmentState, ConfigId, Grant, LabelChange, Labels, RevisionId, Selector,
-    Slot,
+    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, LabelChange, Labels, RevisionId,
+    Selector, Slot,
 };
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
@@ -144,6 +144,15 @@ impl Configs {
             ..from.clone()
         };
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
+            // An offer of several parts has a hash of its own.
+            offer if from.slot.is_config() && plan.has_stacks() => {
+                let places = self.store.slot_places(from.slot, self.rejections.all()).await?;
+                let failed = places.into_iter().filter(|(_, it)| {
+                    (it.state, it.assignment, it.revision) == (ConfigState::Failed, Some(id), Some(revision))
+                });
+                let plain = offer.map(|offer| self.rejections.agents(id, offer.hash())).unwrap_or_default();
+                failed.map(|(uid, _)| uid).chain(plain).collect()
+            }
             Some(offer) => self.rejections.agents(id, offer.hash()),
             None if matches!(from.slot, Slot::Package(_)) => {
                 let remote = self.peers.ask::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
@@ -309,6 +318,11 @@ impl Configs {
             self.change(server, &plan, change, by).await?;
             return Ok(());
         }
+        if is_merged_layer(&plan, from) {
+            return Err(ChangeError::State(
+                "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them",
+            ));
+        }
         self.store.delete_assignment(id, by.with(Some(told(&plan, from)), None)).await?;
         let mut next = Plan::clone(&plan);
         next.remove(id);
@@ -426,7 +440,7 @@ impl Configs {
     /// Lets agents that failed try again.
     pub(crate) fn clear_failures(&self, server: &Server<Endpoint>, slot: Slot, uids: &[InstanceUid]) {
         for uid in uids {
-            if slot == Slot::Config {
+            if slot.is_config() {
                 self.rejections.set(*uid, None);
             }
             for mut all in [self.news(), server_base::lock(&self.relay.news)] {
@@ -472,6 +486,17 @@ impl Configs {
         }
         self.wake.notify_one();
     }
+}
+
+/// Whether deleting an assignment would take a layer off agents. A Bridge keeps the resources that nobody names.
+fn is_merged_layer(plan: &Plan, one: &Assignment) -> bool {
+    let contents = one.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
+    let has_given =
+        one.settled.is_some() || plan.grants(one.id).any(|(_, grant)| grant.given().revision().is_some());
+    one.slot.is_layer()
+        && one.state != AssignmentState::Clearing
+        && has_given
+        && contents.is_none_or(|contents| contents.refusal(false).is_none())
 }
 
 /// An assignment in the audit trail.

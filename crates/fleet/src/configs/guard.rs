@@ -18,6 +18,7 @@ use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
 use opamp_server::StatusReport;
 
 use super::placed::{Placed, fit_for_people};
+use super::stack::Stack;
 use super::{Configs, Plan};
 use crate::opamp::LiveAgent;
 
@@ -71,8 +72,8 @@ impl Configs {
             // It may be a Bridge. A reconnecting agent describes itself in its next message.
             let is_late = report.is_some_and(|report| !report.is_first());
             Err(Withheld::Pending(if is_late { "the agent has not described itself" } else { "" }.to_owned()))
-        } else if let Some(bridge) = &mut placed.bridge {
-            self.for_bridge(agent, plan, bridge, (placed.desired, wanted), report)
+        } else if let (lead, Some(bridge)) = (placed.lead(), &mut placed.bridge) {
+            self.for_bridge(agent, plan, bridge, (lead, placed.stack.as_deref(), wanted), report)
         } else {
             for_others(agent, plan, placed, wanted)
         };
@@ -89,7 +90,7 @@ impl Configs {
         agent: &LiveAgent,
         plan: &Plan,
         bridge: &mut Bridge,
-        (desired, wanted): (Desired, Option<Arc<ConfigOffer>>),
+        (desired, stack, wanted): (Desired, Option<&Stack>, Option<Arc<ConfigOffer>>),
         report: Option<&StatusReport<'_>>,
     ) -> Verdict {
         let (reported, is_relisted) = bridge.observe(report);
@@ -115,7 +116,10 @@ impl Configs {
             return Ok(told.or(Some(wanted)));
         }
         let is_rollback = restored.is_some();
-        let change = change(agent, plan, (desired, &wanted), &held, restored.unwrap_or_default());
+        let mut change = change(agent, plan, (desired, &wanted), &held, restored.unwrap_or_default());
+        if let Some(stack) = stack {
+            change.delete = stack.deletions(plan);
+        }
         if change == Change::default() && desired.revision().is_none() {
             return Err(Withheld::Unneeded);
         }
@@ -164,7 +168,7 @@ impl Bridge {
 
 /// Why the agent cannot take the revision that it is to run, or that it is waiting for.
 fn refusal(agent: &LiveAgent, plan: &Plan, placed: &Placed) -> Option<String> {
-    let revision = match placed.desired {
+    let revision = match placed.lead() {
         Desired::Waiting(id) => plan.assignment(id).and_then(Assignment::goal),
         other => other.revision(),
     };
@@ -192,7 +196,7 @@ fn for_others(agent: &LiveAgent, plan: &Plan, placed: &Placed, wanted: Option<Ar
         let held = session.config_hash().unwrap_or_default();
         let never_had_any =
             held.is_empty() && session.is_complete() && session.capabilities().has(Bit::ReportsRemoteConfig);
-        if never_had_any && !placed.was_offered && is_clearing(plan, placed.desired) {
+        if never_had_any && !placed.was_offered && is_clearing(plan, placed.lead()) {
             return Err(Withheld::Unneeded);
         }
         Ok(wanted.or_else(|| plan.stranded(session.uid(), held)))
@@ -210,7 +214,7 @@ fn change(
     let contents = |id| plan.revision(id)?.contents.as_ref();
     let delete = match desired {
         Desired::Revision(_, id) => {
-            let offer = wire::AgentRemoteConfig::decode(wanted.encoded().clone()).unwrap_or_default();
+            let offer = wire::AgentRemoteConfig::decode(wanted.encode()).unwrap_or_default();
             set.extend(offer.config.unwrap_or_default().config_map);
             contents(id).map(|contents| contents.deletions.clone())
         }

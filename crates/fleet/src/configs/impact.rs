@@ -1,16 +1,19 @@
 //! The part of a preview that says what a change would delete, stop or withhold. `guard` enforces the same rules.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use agent_config::bridge::{self, Contents};
-use api::impact::{Impact, ImpactItem, ImpactList};
-use model::{Assignment, RevisionId, Slot};
+use api::impact::{Impact, ImpactItem, ImpactList, LayerConflict};
+use model::{Assignment, RevisionId, Slot, UnixMillis};
 use opamp_proto::InstanceUid;
-use store::StoreError;
 use store::agents::affected::{Affected, Scope};
+use store::{Override, RevisionRow, StoreError};
 
 use super::preview::{Proposal, preview_query};
-use super::{Configs, Plan, checked};
+use super::render::{StoredAgent, conflicts};
+use super::stack::{Outcome, Stack};
+use super::{Configs, Plan};
 
 const NO_PIPELINES: &str = "the revision has no pipelines, so it stops unless its local files have some";
 const CLEARED: &str =
@@ -20,7 +23,7 @@ const CLEARED: &str =
 pub(super) type Refused = HashMap<InstanceUid, (Affected, String)>;
 
 /// The agents that an assignment decides about.
-pub(super) fn scope(plan: &Plan, proposal: Proposal<'_>) -> Scope {
+fn scope(plan: &Plan, proposal: Proposal<'_>) -> Scope {
     let query = preview_query(plan, proposal, RevisionId(0), 0);
     let stronger = query.stronger.into_iter().map(|(_, selector)| selector).collect();
     Scope::Assignment { selector: query.selector, stronger }
@@ -40,33 +43,105 @@ fn contents(plan: &Plan, revision: Option<RevisionId>) -> Option<&Contents> {
     plan.revision(revision?)?.contents.as_ref()
 }
 
+/// A change whose impact is asked for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Planned<'a> {
+    Assignment(Proposal<'a>),
+    Pin(InstanceUid),
+}
+
+/// Adds up the impact of one revision.
+struct Estimate {
+    before: Arc<Plan>,
+    /// The plan after the change and all rollouts in progress.
+    after: Plan,
+    slot: Slot,
+    revision: RevisionId,
+    limit: u32,
+    impact: Impact,
+    refused: Refused,
+    /// For each conflict, on how many agents.
+    conflicts: BTreeMap<String, u64>,
+}
+
+impl Estimate {
+    /// `stored` is given if the agent may have layers or variables.
+    fn add(&mut self, agent: Affected, stored: Option<&StoredAgent>) {
+        let (impact, limit, unreadable) = (&mut self.impact, self.limit, Contents::default());
+        let new = contents(&self.after, Some(self.revision)).unwrap_or(&unreadable);
+        let stack = stored.map(|stored| stored.stack(&self.after));
+        let lacks = stack.as_ref().and_then(|stack| match &stack.outcome {
+            Outcome::Withheld(why) => Some(why.clone()),
+            _ => {
+                stack.parts.iter().find(|part| part.slot == self.slot)?.refusal.as_deref().map(str::to_owned)
+            }
+        });
+        if let Some(reason) = new.refusal(agent.is_bridge).or(lacks) {
+            add(&mut impact.withheld, &agent, &reason, limit);
+            self.refused.insert(agent.uid, (agent, reason));
+            return;
+        }
+        for conflict in stack.iter().flat_map(|stack| conflicts(&self.after, stack, Some(self.slot))) {
+            *self.conflicts.entry(conflict).or_default() += 1;
+        }
+        let has_pipelines = |stack: &Stack| Some(stack.rendering()?.composition.contents.has_pipelines);
+        let had_pipelines = || {
+            let composed = stored.and_then(|stored| has_pipelines(&stored.stack(&self.before)));
+            composed.or(contents(&self.before, agent.revision).map(|old| old.has_pipelines)) == Some(true)
+        };
+        if agent.is_bridge {
+            new.deletions.iter().for_each(|name| add(&mut impact.deleted_resources, &agent, name, u32::MAX));
+        } else if !stack.as_ref().and_then(has_pipelines).unwrap_or(new.has_pipelines) && had_pipelines() {
+            add(&mut impact.stopped_collectors, &agent, NO_PIPELINES, limit);
+        }
+    }
+}
+
 impl Configs {
-    /// The impact of giving a configuration's revision to these agents. `limit` bounds the lists of agents.
+    /// The impact of giving a configuration's revision to agents. `limit` bounds the lists of agents.
     pub(super) async fn impact(
         &self,
-        scope: Scope,
-        revision: RevisionId,
+        planned: Planned<'_>,
+        row: &RevisionRow,
         limit: u32,
     ) -> Result<(Impact, Refused), StoreError> {
-        let stored =
-            self.store.revision_by_id(revision).await?.map(|(_, _, files)| files).unwrap_or_default();
-        let parse = move || checked(&stored).map(|files| Contents::of(&files)).unwrap_or_default();
-        let new = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
-        let (plan, mut impact, mut refused) = (self.plan(), Impact::default(), Refused::new());
-        let concerns_others = !new.has_pipelines || new.refusal(false).is_some();
-        for agent in self.store.affected_agents(scope, bridge::selectors(), concerns_others).await? {
-            if let Some(reason) = new.refusal(agent.is_bridge) {
-                add(&mut impact.withheld, &agent, &reason, limit);
-                refused.insert(agent.uid, (agent, reason));
-            } else if agent.is_bridge {
-                new.deletions
-                    .iter()
-                    .for_each(|name| add(&mut impact.deleted_resources, &agent, name, u32::MAX));
-            } else if contents(&plan, agent.revision).is_some_and(|old| old.has_pipelines) {
-                add(&mut impact.stopped_collectors, &agent, NO_PIPELINES, limit);
+        let (before, revision) = (self.plan(), row.id);
+        let mut after = before.finished();
+        let (scope, slot) = match planned {
+            Planned::Assignment(proposal) => {
+                let settled = proposal.settled(row.config, revision);
+                after.remove(settled.id);
+                after.put(settled);
+                (scope(&before, proposal), proposal.slot)
             }
-        }
-        Ok((impact, refused))
+            Planned::Pin(uid) => {
+                let (created_by, created_at) = (String::new(), UnixMillis(0));
+                after.pin(uid, Some(Override { uid, revision, created_by, created_at }));
+                (Scope::Agent(uid), Slot::Config)
+            }
+        };
+        after.learn(&self.store).await?;
+        let is_harmless = |new: &Contents| new.has_pipelines && new.refusal(false).is_none();
+        let concerns_all = after.has_stacks() || !contents(&after, Some(revision)).is_some_and(is_harmless);
+        let agents = self.store.affected_agents(scope, bridge::selectors(), concerns_all).await?;
+        let uids = agents.iter().map(|agent| agent.uid).filter(|_| after.has_stacks()).collect();
+        let stored = self.stored_agents(uids).await?;
+        let (impact, refused, conflicts) = Default::default();
+        let mut estimate = Estimate { before, after, slot, revision, limit, impact, refused, conflicts };
+        let add_up = move || {
+            for agent in agents {
+                let stored = stored.get(&agent.uid);
+                estimate.add(agent, stored);
+            }
+            let conflict = |(detail, agents)| {
+                let mut conflict = LayerConflict::default();
+                (conflict.detail, conflict.agents) = (detail, agents);
+                conflict
+            };
+            estimate.impact.conflicts = estimate.conflicts.into_iter().map(conflict).collect();
+            (estimate.impact, estimate.refused)
+        };
+        tokio::task::spawn_blocking(add_up).await.map_err(|_| StoreError::Missing("the preview"))
     }
 
     /// The impact of clearing an assignment.
@@ -76,7 +151,7 @@ impl Configs {
         limit: u32,
     ) -> Result<Impact, StoreError> {
         let (plan, id, mut impact) = (self.plan(), assignment.id, Impact::default());
-        if assignment.slot != Slot::Config || plan.withdrawn.contains(&id) {
+        if !assignment.slot.is_config() || plan.withdrawn.contains(&id) {
             return Ok(impact);
         }
         for agent in
@@ -88,7 +163,7 @@ impl Configs {
                     plan.given(id, agent.uid).filter_map(|id| contents(&plan, Some(id))).filter(suits);
                 let names: BTreeSet<_> = given.flat_map(|contents| &contents.resources).collect();
                 names.iter().for_each(|name| add(&mut impact.deleted_resources, &agent, name, u32::MAX));
-            } else {
+            } else if !assignment.slot.is_layer() {
                 let given = contents(&plan, plan.desired(Slot::Config, agent.uid, Some(id)).revision());
                 if given.filter(suits).is_some_and(|contents| contents.is_collector) {
                     add(&mut impact.stopped_collectors, &agent, CLEARED, limit);

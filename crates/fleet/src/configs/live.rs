@@ -35,7 +35,9 @@ impl Configs {
         let configs = server.handler().configs.clone();
         let slot = configs.plan().assignment(id).map(|one| one.slot);
         match slot {
-            Some(Slot::Config) | None => server.visit(agents, move |agent| configs.refresh(agent, id)).await,
+            Some(Slot::Config | Slot::Layer(_)) | None => {
+                server.visit(agents, move |agent| configs.refresh(agent, id)).await
+            }
             Some(_) => server.visit(agents, move |agent| configs.update_offers(agent, None, false)).await,
         }
     }

@@ -3,7 +3,7 @@
 use agent_config::components::Required;
 use agent_config::{ConfigFile, ConfigFiles};
 use api::components::{AgentMissingComponents, MissingComponents};
-use model::{RevisionId, Slot};
+use model::RevisionId;
 use store::StoreError;
 use store::agents::components::{ComponentGap, ComponentGaps};
 
@@ -17,7 +17,7 @@ pub(super) async fn find(
     id: RevisionId,
     limit: u32,
 ) -> Result<MissingComponents, StoreError> {
-    if proposal.slot != Slot::Config {
+    if !proposal.slot.is_config() {
         return Ok(MissingComponents::default());
     }
     let (store, query) = (&configs.store, preview_query(&configs.plan(), proposal, id, limit));

@@ -50,7 +50,7 @@ pub(super) struct Tracked {
 }
 
 impl Tracked {
-    const UNMANAGED: Self =
+    pub(super) const UNMANAGED: Self =
         Self { desired: Desired::Unmanaged, place: Place::UNMANAGED, standing: None, was_healthy: true };
 
     /// Whether the agent can take what the assignment rolls out.
@@ -199,12 +199,16 @@ impl Configs {
 
     /// An agent's state in a slot; `None` if no assignment or override concerns it.
     pub(super) fn tracked(&self, agent: &LiveAgent, slot: Slot) -> Option<Tracked> {
-        if slot != Slot::Config {
+        if !slot.is_config() {
             let offers = agent.data().offers();
             return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
         }
         let guard = agent.data().placed();
         let placed = guard.as_ref()?;
+        if slot.is_layer() {
+            let plan = self.plan();
+            return agent.read(|session| placed.layers(&plan, session, Some(slot))).pop();
+        }
         let standing = agent.read(|session| placed.standing(session));
         Some(Tracked {
             desired: placed.desired,

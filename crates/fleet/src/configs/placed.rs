@@ -8,14 +8,16 @@ use agent_config::secret::Scrubber;
 use model::assignment::standing::{config_state, standing};
 use model::assignment::{Desired, Given, Held, Standing};
 use model::name::is_unseen;
-use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RemoteConfigStatus, RevisionId};
+use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RemoteConfigStatus, Slot};
 use opamp_proto::Part;
 use opamp_proto::server::{ConfigOffer, OfferState, ServerSession};
 use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as WireStatus};
 use store::Rejection;
 
 use super::guard::{Bridge, Withheld};
+use super::offers::Tracked;
 use super::plan::Plan;
+use super::stack::{Outcome, Stack, Subject};
 
 /// The longest reason that is kept, in bytes.
 const MAX_REASON: usize = 512;
@@ -27,6 +29,10 @@ pub(crate) struct Placed {
     pub(super) winner: Option<AssignmentId>,
     /// What it is to run.
     pub(super) desired: Desired,
+    /// Its layers and variables, if it has any.
+    pub(super) stack: Option<Box<Stack>>,
+    /// Whether its stack makes another offer than the rollout task has heard of.
+    pub(super) is_restacked: bool,
     /// The offer for that, before the guard has seen it.
     pub(super) offer: Option<Arc<ConfigOffer>>,
     /// Why the guard holds it back.
@@ -43,8 +49,8 @@ pub(crate) struct Placed {
     pub(super) drifted: bool,
     /// Whether it reported an effective configuration that was not compared yet.
     pub(super) reports_anew: bool,
-    /// What it held before it was told, and was compared for that.
-    pub(super) held_before: Option<RevisionId>,
+    /// The fingerprint of what it held before it was told, and was compared for that.
+    pub(super) held_before: Option<u64>,
     /// Whether it is to run something else by its own words, and said other ones too often lately.
     pub(super) is_damped: bool,
     /// What it says of the configuration that it received last, and which one that is. Kept together: the session may
@@ -66,6 +72,8 @@ impl Placed {
         Self {
             winner: None,
             desired: Desired::Unmanaged,
+            stack: None,
+            is_restacked: false,
             offer: None,
             withheld: None,
             was_offered: false,
@@ -95,7 +103,30 @@ impl Placed {
         self.attributes.is_some()
             || self.winner.is_some()
             || self.desired != Desired::Unmanaged
+            || self.stack.is_some()
             || self.is_damped
+    }
+
+    /// The decision that stands for its whole offer.
+    pub(super) fn lead(&self) -> Desired {
+        self.stack.as_ref().map_or(self.desired, |stack| stack.lead())
+    }
+
+    /// A number for the revisions that it is offered; `None` if it is offered none.
+    pub(super) fn fingerprint(&self) -> Option<u64> {
+        self.lead().revision()?;
+        self.offer.as_ref()?.hash().last_chunk().copied().map(u64::from_be_bytes)
+    }
+
+    /// The stack that it has with this base.
+    pub(super) fn stack_for(
+        &self,
+        plan: &Plan,
+        (uid, attributes): (opamp_proto::InstanceUid, &Attributes),
+        desired: Desired,
+    ) -> Option<Box<Stack>> {
+        let held = self.hash.as_deref().unwrap_or_default();
+        Stack::new(plan, Subject { uid, attributes, held }, desired).map(Box::new)
     }
 
     /// Notes a description as it came; `kept`: the session has it whole.
@@ -164,8 +195,21 @@ impl Placed {
         }
     }
 
-    /// How far it is with what it is to run.
+    /// How far it is with its base.
     pub(super) fn standing(&self, session: &ServerSession) -> Option<Standing> {
+        let whole = self.offer_standing(session);
+        self.stack.as_ref().map_or(whole, |stack| Stack::standing(stack.base(), whole))
+    }
+
+    /// How far it is with each of its layers, or with the one in a slot.
+    pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<Tracked> {
+        let Some(stack) = &self.stack else { return Vec::new() };
+        let (state, whole) = (self.offer_state(plan, session), self.offer_standing(session));
+        let layers = stack.layers().iter().filter(|part| only.is_none_or(|slot| slot == part.slot));
+        layers.map(|part| Stack::tracked(part, &state, whole)).collect()
+    }
+
+    fn offer_standing(&self, session: &ServerSession) -> Option<Standing> {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
             // No answer can come, so no rollout waits for one.
             Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => Standing::Applied,
@@ -188,19 +232,53 @@ impl Placed {
     }
 
     /// What is decided, in the words of lists.
-    pub(super) fn judge(&self, plan: &Plan, session: &ServerSession) -> Place {
-        let hash = self.offer.as_ref().map(|offer| &offer.hash()[..]);
-        let (state, reason) =
-            match (config_state(self.desired, hash, &self.held(session)), self.withheld.as_deref()) {
-                (state @ ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
-                (_, Some(Withheld::Unsuitable(why))) => (ConfigState::NotConfigurable, why.clone()),
-                (_, Some(Withheld::Unneeded)) => {
-                    (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
-                }
-                (state @ ConfigState::Offered, Some(Withheld::Pending(why))) => (state, why.clone()),
-                (state, _) => (state, self.reason(plan, state, session)),
-            };
+    pub(super) fn judge(&mut self, plan: &Plan, session: &ServerSession) -> Place {
+        if self.stack.is_some() {
+            let is_applied =
+                self.withheld.is_none() && self.offer_standing(session) == Some(Standing::Applied);
+            self.stack.iter_mut().for_each(|stack| stack.observe(plan, session.uid(), is_applied));
+        }
+        let (mut state, mut reason) = self.offer_state(plan, session);
+        if let Some(stack) = &self.stack {
+            if let Some(why) =
+                stack.base().refusal.as_deref().filter(|_| state != ConfigState::NotConfigurable)
+            {
+                (state, reason) = (ConfigState::NotConfigurable, why.to_owned());
+            } else if let Some(names) = (state == ConfigState::Failed).then(|| stack.culprits(plan)).flatten()
+            {
+                reason = format!("layer {names}: {reason}");
+            }
+        }
         Place { state, assignment: self.desired.assignment(), revision: self.desired.revision(), reason }
+    }
+
+    /// The state of its whole offer, and the reason.
+    fn offer_state(&self, plan: &Plan, session: &ServerSession) -> (ConfigState, String) {
+        let (hash, held) = (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.held(session));
+        let state = match self.stack.as_ref().map(|stack| &stack.outcome) {
+            Some(_) if !Slot::Config.accepted_by(held.capabilities) => ConfigState::NotConfigurable,
+            Some(Outcome::Withheld(why)) => return (ConfigState::NotConfigurable, why.clone()),
+            _ => config_state(self.lead(), hash, &held),
+        };
+        match (state, self.withheld.as_deref()) {
+            (ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
+            // Layers that are not released yet do not share the fate of a base that is refused.
+            (_, Some(Withheld::Unsuitable(_))) if self.is_refused_base() => {
+                (ConfigState::Unmanaged, String::new())
+            }
+            (_, Some(Withheld::Unsuitable(why))) => (ConfigState::NotConfigurable, why.clone()),
+            (_, Some(Withheld::Unneeded)) => {
+                (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
+            }
+            (ConfigState::Offered, Some(Withheld::Pending(why))) => (state, why.clone()),
+            _ => (state, self.reason(plan, state, session)),
+        }
+    }
+
+    fn is_refused_base(&self) -> bool {
+        self.stack
+            .as_ref()
+            .is_some_and(|it| it.base().refusal.is_some() && matches!(it.outcome, Outcome::Plain))
     }
 
     fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> String {

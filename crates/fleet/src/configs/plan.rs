@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use agent_config::bridge::{self, Contents};
-use agent_config::{ConfigFile, ConfigFiles, InvalidFiles};
+use agent_config::{ConfigFile, ConfigFiles, InvalidFiles, layers, restore};
 use model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use model::assignment::{Desired, desired, desired::order};
 use model::{
@@ -21,6 +21,7 @@ use store::{AssignmentChange, Override, Store, StoreError, StoredFile};
 
 use super::baselines::Baselines;
 use super::catalogue::Catalogue;
+use super::compose::Compositions;
 use super::profile::Profile;
 use super::secrets::Secrets;
 use crate::opamp::OfferedCredential;
@@ -37,19 +38,23 @@ pub(crate) struct Known {
     pub(crate) files: Option<ConfigFiles>,
     /// What kind of files they are.
     pub(super) contents: Option<Contents>,
+    /// Whether it uses or sets variables.
+    pub(super) needs_rendering: bool,
 }
 
 /// What agents get of a revision.
 #[derive(Debug)]
 enum Payload {
     Config(Arc<ConfigOffer>),
+    /// A configuration that is rendered for each agent.
+    Template,
     Connection(Box<Profile>),
     /// The version. Its builds are in the catalogue.
     Package(String),
 }
 
 impl Known {
-    /// The offer, if this is a configuration.
+    /// The offer, if this is a configuration without variables.
     pub(crate) const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
         if let Payload::Config(offer) = &self.payload { Some(offer) } else { None }
     }
@@ -81,8 +86,13 @@ pub(crate) struct Plan {
     revisions: HashMap<RevisionId, Arc<Known>>,
     pub(super) baselines: Arc<Baselines>,
     pub(super) empty: Arc<ConfigOffer>,
+    /// The offer that lets a supervised Collector run its local files alone.
+    pub(super) local_only: Arc<ConfigOffer>,
+    pub(super) compositions: Arc<Compositions>,
+    has_layers: bool,
+    has_variables: bool,
     telemetry_off: Arc<Profile>,
-    /// The slots that have assignments, except the configuration's.
+    /// The slots that have assignments, except those of the configuration.
     offer_slots: Vec<Slot>,
     pub(crate) catalogue: Arc<Catalogue>,
     /// The successors of enrolment tokens that are being rotated.
@@ -103,6 +113,12 @@ impl Plan {
             revisions: HashMap::new(),
             baselines: Arc::default(),
             empty: ConfigOffer::new(AgentConfigMap::default()),
+            local_only: ConfigOffer::new(
+                restore::local_only().map(|files| files.to_wire()).unwrap_or_default(),
+            ),
+            compositions: Arc::default(),
+            has_layers: false,
+            has_variables: false,
             telemetry_off: Arc::new(Profile::telemetry_off()),
             offer_slots: Vec::new(),
             catalogue: Arc::default(),
@@ -143,14 +159,16 @@ impl Plan {
         order(&mut assignments);
         assignments.sort_by_key(|one| self.withdrawn.contains(&one.id));
         let slots: HashSet<_> = assignments.iter().map(|one| one.slot).collect();
-        self.offer_slots = slots.into_iter().filter(|slot| *slot != Slot::Config).collect();
+        self.has_layers = slots.iter().any(|slot| slot.is_layer());
+        self.offer_slots = slots.into_iter().filter(|slot| !slot.is_config()).collect();
         self.places = Arc::new(assignments.iter().enumerate().map(|(place, one)| (one.id, place)).collect());
         self.assignments = assignments.into();
     }
 
     /// A copy whose offers are filled with other secrets.
     pub(super) async fn with_secrets(&self, secrets: Secrets, store: &Store) -> Result<Self, StoreError> {
-        let mut next = Self { secrets: Arc::new(secrets), revisions: HashMap::new(), ..self.clone() };
+        let (secrets, compositions) = (Arc::new(secrets), Arc::default());
+        let mut next = Self { secrets, compositions, revisions: HashMap::new(), ..self.clone() };
         next.learn(store).await?;
         Ok(next)
     }
@@ -174,6 +192,7 @@ impl Plan {
     pub(crate) async fn learn(&mut self, store: &Store) -> Result<(), StoreError> {
         let named = self.revisions_in_use();
         self.revisions.retain(|id, _| named.contains(id));
+        self.compositions = Arc::new(self.compositions.retained(|id| named.contains(id)));
         for id in named {
             if self.revisions.contains_key(&id) {
                 continue;
@@ -187,14 +206,19 @@ impl Plan {
             } else if config.starts_with(CONNECTION_PREFIX) {
                 let profile = readable.as_ref().and_then(|files| Profile::load(files, &self.secrets));
                 Payload::Connection(Box::new(profile.ok_or(StoreError::Corrupt("connection profile"))?))
+            } else if readable.as_ref().is_some_and(layers::needs_rendering) {
+                Payload::Template
             } else {
                 // Only a revision assigned before schema 7 can fail to render. Its agents keep getting it as written.
                 let offer = readable.as_ref().and_then(|files| self.secrets.offer(files).ok());
                 Payload::Config(offer.unwrap_or_else(|| ConfigOffer::new(config_map(files))))
             };
-            let (number, contents) = (row.number, readable.as_ref().map(Contents::of));
-            self.revisions.insert(id, Arc::new(Known { config, number, payload, files: readable, contents }));
+            let (number, needs_rendering) = (row.number, matches!(payload, Payload::Template));
+            let contents = readable.as_ref().map(contents);
+            let known = Known { config, number, payload, files: readable, contents, needs_rendering };
+            self.revisions.insert(id, Arc::new(known));
         }
+        self.has_variables = self.revisions.values().any(|known| known.needs_rendering);
         self.baselines = Arc::new(Baselines::load(store, &self.secrets.sealer).await?);
         let withdrawn: Vec<_> =
             self.assignments.iter().filter(|one| self.is_withdrawn(one)).map(|one| one.id).collect();
@@ -229,6 +253,52 @@ impl Plan {
     ) -> Option<AssignmentId> {
         let matches = |one: &&Assignment| self.matches(&one.selector, uid, attributes);
         self.assignments.iter().filter(|one| one.slot == slot).find(matches).map(|one| one.id)
+    }
+
+    /// Whether any agent may have layers or variables.
+    pub(crate) const fn has_stacks(&self) -> bool {
+        self.has_layers || self.has_variables
+    }
+
+    /// An agent's layers in merge order: by priority, then by name. A pinned agent has none.
+    pub(super) fn layers(&self, uid: InstanceUid, attributes: &Attributes) -> Vec<(Slot, Desired)> {
+        if !self.has_layers || self.overrides.contains_key(&uid) {
+            return Vec::new();
+        }
+        let mut winners: Vec<&Assignment> = Vec::new();
+        for one in self.assignments.iter().filter(|one| one.slot.is_layer()) {
+            if winners.iter().all(|won| won.slot != one.slot) && self.matches(&one.selector, uid, attributes)
+            {
+                winners.push(one);
+            }
+        }
+        winners.sort_by_key(|one| (one.priority, one.goal().and_then(|id| Some(&self.revision(id)?.config))));
+        let layers = winners.into_iter().map(|one| (one.slot, self.desired(one.slot, uid, Some(one.id))));
+        layers.filter(|(_, desired)| *desired != Desired::Unmanaged).collect()
+    }
+
+    /// An agent's labels.
+    pub(super) fn labels(&self, uid: InstanceUid) -> Option<&Labels> {
+        self.labels.get(&uid).map(|labels| &**labels)
+    }
+
+    /// The values of a label on all agents, with repetitions.
+    pub(super) fn label_values(&self, key: &str) -> impl Iterator<Item = &String> {
+        self.labels.values().filter_map(move |labels| labels.get(key))
+    }
+
+    /// A copy in which every rollout in progress has finished.
+    pub(super) fn finished(&self) -> Self {
+        let (mut next, mut all) = (self.clone(), self.assignments.to_vec());
+        for one in all
+            .iter_mut()
+            .filter(|one| matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused))
+        {
+            (one.settled, one.target, one.state) = (one.goal(), None, AssignmentState::Done);
+            next.grants.remove(&one.id);
+        }
+        next.set_assignments(all);
+        next
     }
 
     /// Whether an agent with these attributes, and its labels, matches a selector.
@@ -415,6 +485,11 @@ impl Plan {
             }
         }
     }
+}
+
+/// What kind of files agents get of a revision.
+fn contents(files: &ConfigFiles) -> Contents {
+    layers::delivered(files).map(|files| Contents::of(&files)).unwrap_or_default()
 }
 
 /// The files as they were checked when they were stored.

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use model::{Assignment, AssignmentId, RevisionId, Selector, Slot};
+use model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
+use model::{Assignment, AssignmentId, AssignmentState, ConfigId, RevisionId, Selector, Slot, UnixMillis};
 use store::{MatchCounts, Preview, PreviewQuery, StoreError};
 
 use super::{Configs, Plan};
@@ -20,6 +21,35 @@ pub(crate) struct Proposal<'a> {
 impl<'a> From<&'a Assignment> for Proposal<'a> {
     fn from(one: &'a Assignment) -> Self {
         Self { id: Some(one.id), slot: one.slot, selector: &one.selector, priority: one.priority }
+    }
+}
+
+impl Proposal<'_> {
+    /// The assignment after its rollout of a revision of `config`.
+    pub(super) fn settled(self, config: ConfigId, revision: RevisionId) -> Assignment {
+        Assignment {
+            id: self.id.unwrap_or(AssignmentId(i64::MAX)),
+            config,
+            slot: self.slot,
+            selector: self.selector.clone(),
+            priority: self.priority,
+            state: AssignmentState::Done,
+            settled: Some(revision),
+            target: None,
+            batch_percent: DEFAULT_BATCH_PERCENT,
+            rollout_percent: DEFAULT_BATCH_PERCENT,
+            batch_size: 1,
+            batches: 0,
+            strategy: Strategy::default(),
+            rollout_strategy: Strategy::default(),
+            rollout_started: UnixMillis(0),
+            approval: ApprovalState::NotAsked,
+            pause: None,
+            created_by: String::new(),
+            created_at: UnixMillis(0),
+            updated_at: UnixMillis(0),
+            version: 0,
+        }
     }
 }
 

@@ -42,6 +42,11 @@ impl Rejections {
         }
     }
 
+    /// The agents that rejected any offer.
+    pub(super) fn all(&self) -> Vec<InstanceUid> {
+        self.lock().by_agent.keys().copied().collect()
+    }
+
     /// The agents that rejected this offer of this assignment.
     pub(super) fn agents(&self, id: AssignmentId, hash: &[u8]) -> Vec<InstanceUid> {
         let cache = self.lock();

@@ -9,6 +9,7 @@ mod departures;
 mod meet;
 mod release;
 mod rollback;
+mod sequence;
 mod steps;
 mod timeline;
 mod validation;
@@ -349,6 +350,9 @@ impl Rollouts {
             Step::Release(_) | Step::AskApproval | Step::Finish => {}
         }
         let candidates = self.candidates(assignment, target).await;
+        let Some(candidates) = self.sequence(plan, assignment, candidates, now) else {
+            return Ok((None, false));
+        };
         let count = candidates.len();
         if self.awaits_reconnects(assignment, count as u64).await? {
             return Ok((None, false));

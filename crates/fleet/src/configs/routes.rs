@@ -9,6 +9,7 @@ mod impact;
 mod overrides;
 mod pipelines;
 mod reach;
+mod rendered;
 mod rollouts;
 pub(super) mod strategy;
 
@@ -48,6 +49,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(pipelines::of_revision))
         .routes(routes!(reach::agents))
         .routes(routes!(reach::of_agent))
+        .routes(routes!(rendered::of_agent))
         .routes(routes!(overrides::pin, overrides::unpin))
 }
 

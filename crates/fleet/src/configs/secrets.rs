@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use agent_config::layers::{VARIABLES_FILE, Values, needs_rendering};
 use agent_config::redact::redact_message;
+use agent_config::secret::template::{Reference, Template};
 use agent_config::secret::{Scrubber, references, render};
-use agent_config::{ConfigFiles, Problem};
+use agent_config::{ConfigFiles, Problem, Severity};
 use model::RevisionId;
 use opamp_proto::server::ConfigOffer;
 use opamp_server::Server;
@@ -25,6 +27,8 @@ pub(crate) struct Secrets {
     pub(super) sealer: Sealer,
     /// Current versions first, by name.
     versions: Vec<Version>,
+    /// A keyed hash of each version's value.
+    digests: Vec<[u8; 32]>,
     /// Knows retired versions too.
     pub(crate) scrubber: Scrubber,
 }
@@ -48,7 +52,9 @@ impl Secrets {
     fn new(sealer: Sealer, mut versions: Vec<Version>) -> Self {
         versions.sort_by(|(a, _), (b, _)| (!a.is_current, &a.name).cmp(&(!b.is_current, &b.name)));
         let scrubber = Scrubber::new(versions.iter().map(|(row, value)| (row.name.as_str(), value.as_str())));
-        Self { sealer, versions, scrubber }
+        let digests =
+            versions.iter().map(|(_, value)| sealer.fingerprint("config-value", value.as_bytes())).collect();
+        Self { sealer, versions, digests, scrubber }
     }
 
     /// A copy in which `name` is retired, and replaced if `new` is given.
@@ -60,7 +66,54 @@ impl Secrets {
     }
 
     fn get(&self, name: &str) -> Option<&Version> {
-        self.versions.iter().find(|(row, _)| row.is_current && row.name == name)
+        self.versions.get(self.index(name)?)
+    }
+
+    /// The index of a secret's current version.
+    pub(super) fn index(&self, name: &str) -> Option<usize> {
+        self.versions
+            .binary_search_by_key(&(false, name), |(row, _)| (!row.is_current, row.name.as_str()))
+            .ok()
+    }
+
+    /// The name and the value at an index.
+    pub(super) fn at(&self, index: usize) -> (&str, &str) {
+        let (row, value) = &self.versions[index];
+        (&row.name, value)
+    }
+
+    pub(super) fn digest(&self, index: usize) -> &[u8; 32] {
+        &self.digests[index]
+    }
+
+    /// Checks all that does not depend on an agent: the syntax of references, and the secrets that they name in full.
+    pub(crate) fn check(&self, files: &ConfigFiles) -> Result<(), Problem> {
+        if !needs_rendering(files) {
+            return self.offer(files).map(drop);
+        }
+        let (template, values) = (Template::of(files)?, Values::of(files)?);
+        let problem = |name: &str, why: &str| {
+            let file = files.iter().find(|file| file.body.contains(&format!("${{secret:{name}}}")));
+            let file = file.map_or(VARIABLES_FILE, |file| &file.name).to_owned();
+            Problem {
+                file,
+                line: 0,
+                column: 0,
+                severity: Severity::Error,
+                message: format!("secret {name:?} {why}"),
+            }
+        };
+        let find = |name: &str| {
+            let missing =
+                || problem(name, &format!("not found; set it with `muster configs secrets set {name}`"));
+            self.get(name).map(|(_, value)| value.as_str()).ok_or_else(missing)
+        };
+        for hole in template.holes() {
+            if let Reference::Secret(name) = &hole.reference {
+                hole.check(find(name)?).map_err(|why| problem(name, why))?;
+            }
+        }
+        values.secrets.values().try_for_each(|name| find(name).map(drop))
     }
 
     /// The current versions, by name.
@@ -119,9 +172,9 @@ impl Configs {
         let next =
             plan.with_secrets(old.replacing(&row.name, Some((row.clone(), value))), &self.store).await?;
         for known in next.revisions() {
-            if let Some(files) = known.files.as_ref().filter(|files| old.offer(files).is_ok()) {
+            if let Some(files) = known.files.as_ref().filter(|files| old.check(files).is_ok()) {
                 next.secrets
-                    .offer(files)
+                    .check(files)
                     .map_err(|problem| unusable(&known.config, known.number, &problem))?;
             }
         }
@@ -161,10 +214,10 @@ impl Configs {
             }
         }
         revisions.extend(self.store.connection_profiles().await?.iter().map(|profile| profile.latest.id));
-        let mut users: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let (plan, mut users) = (self.plan(), BTreeMap::<_, BTreeSet<_>>::new());
         for id in revisions {
             let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };
-            for name in checked(&files).iter().flat_map(references) {
+            for name in checked(&files).iter().flat_map(|files| used(&plan, files)) {
                 users.entry(name).or_default().insert(config.clone());
             }
         }
@@ -176,13 +229,37 @@ impl Configs {
         if let Some((config, row, files)) = self.store.revision_by_id(id).await?
             && let Ok(files) = checked(&files)
         {
-            plan.secrets.offer(&files).map_err(|problem| unusable(&config, row.number, &problem))?;
+            plan.secrets.check(&files).map_err(|problem| unusable(&config, row.number, &problem))?;
         }
         Ok(())
     }
 }
 
+/// The secrets that files name, or select with a value that a label or an assigned revision has.
+fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
+    let Some(template) = needs_rendering(files).then(|| Template::of(files).ok()).flatten() else {
+        return references(files);
+    };
+    let assigned =
+        plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
+    let values: Vec<_> = assigned.chain([files]).filter_map(|files| Values::of(files).ok()).collect();
+    let mut names: BTreeSet<_> = Values::of(files).unwrap_or_default().secrets.into_values().collect();
+    for hole in template.holes() {
+        match &hole.reference {
+            Reference::Secret(name) => drop(names.insert(name.clone())),
+            Reference::Selected(before, it, after) => {
+                let set = values.iter().filter_map(|values| values.variables.get(&it.key));
+                let all: BTreeSet<_> = plan.label_values(&it.key).chain(set).chain(&it.default).collect();
+                names.extend(all.into_iter().map(|value| format!("{before}{value}{after}")));
+            }
+            Reference::Variable(_) => {}
+        }
+    }
+    names
+}
+
 fn unusable(config: &str, number: u32, problem: &Problem) -> ChangeError {
     let Problem { file, line, column, message, .. } = problem;
-    ChangeError::Secret(format!("{config} revision {number}: {file}:{line}:{column}: {message}"))
+    let place = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
+    ChangeError::Secret(format!("{config} revision {number}: {file}{place}: {message}"))
 }

@@ -14,6 +14,9 @@ pub const PACKAGE_PREFIX: &str = "package/";
 /// The prefix of a connection profile's resource name.
 pub const CONNECTION_PREFIX: &str = "connection/";
 
+/// Written before a configuration's name to assign it as a layer.
+pub const LAYER_PREFIX: &str = "layer/";
+
 /// A part of an agent that holds one revision at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Slot {
@@ -27,6 +30,8 @@ pub enum Slot {
     Other,
     /// One package.
     Package(ConfigId),
+    /// One configuration that is added to the remote configuration.
+    Layer(ConfigId),
 }
 
 impl Slot {
@@ -36,10 +41,20 @@ impl Slot {
         all.into_iter().find(|slot| slot.kind() == kind)
     }
 
+    /// Whether it is the base of the remote configuration or one of its layers.
+    pub const fn is_config(self) -> bool {
+        matches!(self, Self::Config | Self::Layer(_))
+    }
+
+    /// Whether it is a layer.
+    pub const fn is_layer(self) -> bool {
+        matches!(self, Self::Layer(_))
+    }
+
     /// The kind of resource, as the API and the database spell it.
     pub const fn kind(self) -> &'static str {
         match self {
-            Self::Config => AssignmentKind::Config,
+            Self::Config | Self::Layer(_) => AssignmentKind::Config,
             Self::Opamp => AssignmentKind::Opamp,
             Self::Telemetry => AssignmentKind::Telemetry,
             Self::Other => AssignmentKind::Other,
@@ -51,7 +66,7 @@ impl Slot {
     /// Whether an agent with these capabilities accepts offers for the slot.
     pub const fn accepted_by(self, agent: AgentCapabilities) -> bool {
         match self {
-            Self::Config => agent.has(Bit::AcceptsRemoteConfig),
+            Self::Config | Self::Layer(_) => agent.has(Bit::AcceptsRemoteConfig),
             Self::Opamp => agent.has(Bit::AcceptsOpAmpConnectionSettings),
             Self::Telemetry => {
                 agent.has(Bit::ReportsOwnMetrics)
@@ -66,7 +81,7 @@ impl Slot {
     /// Why an agent without the capability gets nothing.
     pub const fn refusal(self) -> &'static str {
         match self {
-            Self::Config => "the agent does not accept remote configuration",
+            Self::Config | Self::Layer(_) => "the agent does not accept remote configuration",
             Self::Opamp => "the agent does not accept OpAMP connection settings",
             Self::Telemetry => "the agent does not report these signals of its own telemetry",
             Self::Other => "the agent does not accept other connection settings",
@@ -80,6 +95,7 @@ impl fmt::Display for Slot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Package(id) => write!(f, "package/{}", id.0),
+            Self::Layer(id) => write!(f, "{LAYER_PREFIX}{}", id.0),
             other => f.write_str(other.kind()),
         }
     }

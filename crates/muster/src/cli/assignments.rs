@@ -103,6 +103,9 @@ pub(crate) struct Target {
     /// Revision number [default: latest]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) revision: Option<u32>,
+    /// Add the configuration to whatever else the agents get; the layer with the highest priority wins conflicts
+    #[arg(long)]
+    pub(crate) layer: bool,
     #[command(flatten)]
     pub(crate) reach: Reach,
     /// Priority; the highest wins when several assignments match an agent

@@ -30,6 +30,8 @@ pub(crate) enum ConfigsVerb {
     Check(ConfigsCheck),
     /// Compare two revisions, or the latest revision with local files
     Diff(ConfigsDiff),
+    /// Show the files that an agent gets, and the layers and variables that they come from
+    Render(ConfigsRender),
     /// Remove an unused configuration
     Rm(ConfigsRm),
     /// Import an agent's effective config as a new configuration
@@ -37,6 +39,18 @@ pub(crate) enum ConfigsVerb {
     /// Manage the secrets that configurations reference as ${secret:NAME}
     #[command(subcommand)]
     Secrets(ConfigSecretsVerb),
+}
+
+/// `muster configs render`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ConfigsRender {
+    /// Agent instance_uid (or a unique prefix), name or hostname
+    #[arg(add = names(Noun::Agent))]
+    pub(crate) agent: String,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 /// `muster configs secrets`.

@@ -9,7 +9,7 @@ use api::configs::DiffQuery;
 use api::impact::ImpactPreview;
 use api::packages::PackageVersion;
 use model::Selector;
-use model::assignment::slot::PACKAGE_PREFIX;
+use model::assignment::slot::{LAYER_PREFIX, PACKAGE_PREFIX};
 
 use super::assignments::{find, plan, request};
 use super::configs::difference;
@@ -66,7 +66,7 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
     let versions = versions(&client, &asked.config).await?;
     let latest = match versions.first() {
         Some(version) => version.revision,
-        None => client.config(&asked.config).await?.value.summary.revision,
+        None => client.config(asked.config.trim_start_matches(LAYER_PREFIX)).await?.value.summary.revision,
     };
     let revision = asked.revision.unwrap_or(latest);
     let asked = StagedPreview { revision: Some(revision), ..asked };
@@ -220,7 +220,7 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
         ..as_it_is(&one)
     };
     let preview = looked_at(&client, &asked).await?;
-    if !agree(args.consent, args.output.format, &preview, &told(&one, &patch))? {
+    if !agree(args.consent, args.output.format, &preview, &told(&one, &patch, status.layer))? {
         return Ok(());
     }
     let changed = change(&client, &one, tag, &patch).await?;
@@ -232,15 +232,15 @@ pub(super) fn is_same(text: &str, selector: &str) -> bool {
 }
 
 /// What an assignment was and is to be, a line for each.
-fn told(one: &Assignment, patch: &StagedPatch) -> String {
+fn told(one: &Assignment, patch: &StagedPatch, is_layer: bool) -> String {
     let StagedPatch { selector, priority, batch_percent, strategy } = patch;
     let mut lines = vec![format!("Change assignment {} ({}).", one.id, safe(&one.config))];
     if let Some(selector) = selector {
         lines.push(format!("selector: {} -> {}", selector_text(&one.selector), selector_text(selector)));
-        lines.push(
-            "Agents that no longer match keep their configuration, unless another assignment matches them."
-                .into(),
-        );
+        lines.push(String::from(match is_layer {
+            true => "Agents that no longer match lose the layer at once, unless it is all that they run.",
+            false => "Agents that no longer match keep their configuration, unless another assignment matches them.",
+        }));
     }
     if let Some(priority) = priority {
         lines.push(format!("priority: {} -> {priority}", one.priority));

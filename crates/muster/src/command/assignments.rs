@@ -6,6 +6,7 @@ use api::assignments::{
 };
 use api::components::CheckedPreview;
 use api::{Answer, Client};
+use model::assignment::slot::LAYER_PREFIX;
 
 use super::assign::Goal;
 use super::configs::known_config;
@@ -121,11 +122,15 @@ fn print(args: &AssignmentsList, page: &AssignmentStatusPage) -> Result<(), Fail
     output::value(args.output.format, page, table, names)
 }
 
+fn config_text(one: &AssignmentStatus) -> String {
+    safe(&one.config) + if one.layer { " (layer)" } else { "" }
+}
+
 fn row(one: &AssignmentStatus) -> Vec<String> {
     let Progress { eligible, applied, failed, offline, .. } = one.progress;
     vec![
         one.id.clone(),
-        safe(&one.config),
+        config_text(one),
         one.revision.to_string(),
         one.stage
             .phase
@@ -157,7 +162,7 @@ fn page(one: &AssignmentStatus) -> String {
     };
     let mut lines = vec![
         ("id", one.id.clone()),
-        ("config", safe(&one.config)),
+        ("config", config_text(one)),
         ("selector", selector_text(&one.selector)),
         ("priority", one.priority.to_string()),
         ("state", one.state.clone()),
@@ -217,7 +222,10 @@ fn agent_row(agent: &AssignedAgent) -> Vec<String> {
 
 pub(super) fn request(target: &Target, limit: u32) -> Result<StagedPreview, Failure> {
     Ok(StagedPreview {
-        config: target.config.clone(),
+        config: match target.layer && !target.config.starts_with(LAYER_PREFIX) {
+            true => format!("{LAYER_PREFIX}{}", target.config),
+            false => target.config.clone(),
+        },
         revision: target.revision,
         selector: reach::selector(&target.reach)?,
         priority: target.priority,

@@ -32,6 +32,7 @@ pub(crate) fn configs(args: ConfigsArgs, global: &Global) -> Result<(), Failure>
         ConfigsVerb::Apply(args) => runtime.block_on(apply::apply(args, global)),
         ConfigsVerb::Check(args) => runtime.block_on(check(args, global)),
         ConfigsVerb::Diff(args) => runtime.block_on(diff(args, global)),
+        ConfigsVerb::Render(args) => runtime.block_on(super::render::render(args, global)),
         ConfigsVerb::Rm(args) => runtime.block_on(rm(args, global)),
         ConfigsVerb::Secrets(verb) => runtime.block_on(config_secrets::run(verb, global)),
         ConfigsVerb::Import(args) => runtime.block_on(import(args, global)),

@@ -25,6 +25,14 @@ pub(super) fn text(impact: &Impact) -> String {
             rest => text += &format!("  and {rest} more\n\n"),
         }
     }
+    if !impact.conflicts.is_empty() {
+        text += &format!("{} between layers:\n", counted(impact.conflicts.len(), "conflict", "conflicts"));
+        for conflict in &impact.conflicts {
+            text +=
+                &format!("  {} on {}\n", safe(&conflict.detail), counted(conflict.agents, "agent", "agents"));
+        }
+        text.push('\n');
+    }
     text
 }
 

@@ -28,8 +28,15 @@ pub(super) async fn roll_out(
         assign::is_same(&selector, &one.selector) && priority.is_none_or(|priority| priority == one.priority)
     });
     let Some(one) = existing else {
-        let target =
-            Target { config: resource, revision: Some(revision), reach, priority, batch_percent, strategy };
+        let target = Target {
+            config: resource,
+            revision: Some(revision),
+            layer: false,
+            reach,
+            priority,
+            batch_percent,
+            strategy,
+        };
         return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
             .await;
     };

@@ -111,7 +111,9 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         let states = ["rolling", "paused", "done", "aborted", "rolling back", "rolled back"];
         only_when(one, &states, "omit --clear to remove it without waiting for its agents")?;
     }
+    let is_layer = client.assignment_status(&one.id).await?.layer;
     let then = match args.clear {
+        true if is_layer => "lose the layer at once, which deletes its Kubernetes resources",
         true if one.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
         true if one.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
         true => {

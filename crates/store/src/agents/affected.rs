@@ -1,5 +1,8 @@
 //! The agents whose configuration a change decides, for the part of its preview that says what it would remove.
 
+use std::collections::HashMap;
+
+use bytes::Bytes;
 use model::{RevisionId, Selector};
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::AgentCapabilities;
@@ -8,6 +11,7 @@ use super::preview::UNAPPROVED;
 use super::select::Selected;
 use crate::cluster::Live;
 use crate::error::StoreError;
+use crate::sql::{OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
@@ -43,6 +47,28 @@ pub struct Affected {
 }
 
 impl Store {
+    /// The last AgentDescription and RemoteConfigStatus of each agent, encoded; empty where it reported none.
+    pub async fn descriptions(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, [Bytes; 2]>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.description, r.remote_config_status FROM agent a
+                 JOIN agent_report r ON r.agent_id = a.id WHERE a.uid = ?1",
+            )?;
+            statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
+            let part = |bytes: Option<Vec<u8>>| Bytes::from(bytes.unwrap_or_default());
+            let parts = |row: &Row<'_>| Ok([part(row.get(0)?), part(row.get(1)?)]);
+            let mut found = HashMap::with_capacity(uids.len());
+            for uid in uids {
+                found.extend(statement.query_row([uid.as_bytes()], parts).optional()?.map(|it| (uid, it)));
+            }
+            Ok(found)
+        })
+        .await
+    }
+
     /// The agents in a scope, connected ones first. Those that match none of the `bridges` are listed only with `all`.
     pub async fn affected_agents(
         &self,

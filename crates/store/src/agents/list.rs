@@ -275,7 +275,10 @@ impl Condition {
         if let Some(name) = &query.config {
             let name = self.bind(Value::Text(name.clone()));
             self.and(&format!(
-                "a.id IN (SELECT g.agent_id FROM agent_config g JOIN config c ON c.id = g.config_id WHERE c.name = {name})"
+                "a.id IN (SELECT g.agent_id FROM agent_config g JOIN config c ON c.id = g.config_id WHERE c.name = {name}
+                     UNION ALL SELECT s.agent_id FROM config c JOIN assignment l ON l.config_id = c.id
+                     JOIN agent_slot s ON s.assignment_id = l.id
+                     WHERE c.name = {name} AND l.is_layer AND s.revision_id IS NOT NULL)"
             ));
         }
         if query.waiting {

@@ -64,7 +64,7 @@ fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
              owner_epoch IN {live} AND disconnected_at IS NULL
          FROM agent a WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))"
     ))?;
-    let mut found = statement.query([slot != Slot::Config])?;
+    let mut found = statement.query([!slot.is_config()])?;
     let mut rows = Vec::new();
     while let Some(row) = found.next()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);

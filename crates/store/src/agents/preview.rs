@@ -112,7 +112,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     let platforms = query.platforms.iter().map(|selector| Selected::of(&transaction, selector));
     let platforms = platforms.collect::<Result<Vec<_>, _>>()?;
     let has_build = |id| platforms.is_empty() || platforms.iter().any(|platform| platform.contains(id));
-    let pinned = if query.slot == Slot::Config { pinned(reader)? } else { HashSet::new() };
+    let pinned = if query.slot.is_config() { pinned(reader)? } else { HashSet::new() };
     let table = super::slots::table(query.slot);
     let limit = query.limit.clamp(1, 500) as usize;
     let mut found = Preview::default();

@@ -9,7 +9,9 @@ use crate::value::{self, unsigned};
 
 const SELECT_CONFIG: &str = "SELECT c.id, c.name, c.description, c.created_at, c.version,
     (SELECT count(*) FROM assignment a WHERE a.config_id = c.id),
-    (SELECT count(*) FROM agent_config g WHERE g.config_id = c.id),
+    (SELECT count(*) FROM agent_config g WHERE g.config_id = c.id)
+        + (SELECT count(*) FROM assignment a JOIN agent_slot s ON s.assignment_id = a.id
+           WHERE a.config_id = c.id AND a.is_layer AND s.revision_id IS NOT NULL),
     r.id, r.config_id, r.number, r.author, r.message, r.created_at, r.hash, c.kind
     FROM config c JOIN config_revision r ON r.config_id = c.id
         AND r.number = (SELECT max(number) FROM config_revision WHERE config_id = c.id)";

@@ -15,8 +15,7 @@ impl Rollouts {
         for _ in 0..self.comparing.len().min(COMPARED) {
             let Some(uid) = self.comparing.pop_front() else { return };
             let Some(agent) = self.server.agents().get(uid) else { continue };
-            let Some(revision) = self.configs.to_compare(&agent) else { continue };
-            let Some(known) = plan.revision(revision).cloned() else { continue };
+            let Some((fingerprint, files)) = self.configs.to_compare(&agent) else { continue };
             let Ok(Some(effective)) = self.store.effective_config(uid).await else { continue };
             let reported = agent.read(|session| session.part(Part::EffectiveConfig).cloned());
             let is_current =
@@ -30,12 +29,10 @@ impl Rollouts {
             }
             let secrets = plan.secrets.clone();
             let compare = move || {
-                let found =
-                    known.files.as_ref().and_then(|files| scrub::drift(&secrets.scrubber, files, effective));
-                found.is_some_and(|found| !found.is_empty())
+                scrub::drift(&secrets.scrubber, &files, effective).is_some_and(|found| !found.is_empty())
             };
             let drifted = tokio::task::spawn_blocking(compare).await.unwrap_or(false);
-            self.configs.compared(&agent, revision, drifted);
+            self.configs.compared(&agent, fingerprint, drifted);
         }
     }
 }

@@ -10,6 +10,7 @@ use store::StoreError;
 
 use super::super::Plan;
 use super::super::live::at_once;
+use super::sequence::{is_handed_over, neighbours};
 use super::{Rollouts, is_assumed};
 
 impl Rollouts {
@@ -61,7 +62,12 @@ impl Rollouts {
                 fresh.extend(at_once(observed, assignment, target).map(|grant| (uid, grant)));
             });
         }
+        let neighbours = neighbours(plan, assignment);
         for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.is_for(target)) {
+            let grant = &Grant {
+                forgiven: grant.forgiven || is_handed_over(plan, &neighbours, uid, grant),
+                ..*grant
+            };
             match rollout.has(uid) {
                 false if self.is_elsewhere(uid, assignment) => {}
                 false => fresh.push((uid, *grant)),

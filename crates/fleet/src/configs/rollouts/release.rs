@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use store::{AssignmentChange, StoreError};
 
 use super::super::baselines::Outsider;
+use super::super::compose::is_baseless;
 use super::super::offers::installed_package;
 use super::super::placed::Placed;
 use super::super::{Configs, Plan};
@@ -39,7 +40,7 @@ pub(crate) type Prepared = (Uid, Given, Option<Baseline>);
 
 impl Rollouts {
     /// The change that releases the first `count` candidates, or the canaries if they are next. `None` if another
-    /// server did not answer.
+    /// server did not answer, or another layer's rollout is testing one of them.
     pub(super) async fn release(
         &self,
         plan: &Plan,
@@ -52,6 +53,10 @@ impl Rollouts {
         if !is_canary {
             candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX));
         }
+        let is_busy = self.busy(plan, assignment, now);
+        if !is_canary && candidates.iter().any(|(uid, _)| is_busy(*uid)) {
+            return Ok(None);
+        }
         let request =
             Prepare { assignment: assignment.id, agents: wrap(candidates.iter().map(|(uid, _)| *uid)) };
         let Ok(remote) = self.configs.peers.ask_all::<Vec<Prepared>>(route::PREPARE, &request).await else {
@@ -63,6 +68,9 @@ impl Rollouts {
         candidates.retain(|(uid, _)| !is_canary || prepared.contains_key(uid));
         if candidates.is_empty() {
             return Ok(Some(no_canary(assignment, now)));
+        }
+        if candidates.iter().any(|(uid, _)| is_busy(*uid)) {
+            return Ok(None);
         }
         let batch = assignment.batches + 1;
         let grant = |(uid, was_healthy)| {
@@ -139,8 +147,10 @@ impl Configs {
         Ok(Some(match (shadowed, slot, hash) {
             (Some(revision), ..) => Given::Revision(revision),
             (None, Slot::Config, None) => return Ok(None),
-            (None, Slot::Telemetry, _) => Given::Empty,
-            (None, Slot::Config, Some(hash)) if plan.is_empty_config(&hash) => Given::Empty,
+            (None, Slot::Telemetry | Slot::Layer(_), _) => Given::Empty,
+            (None, Slot::Config, Some(hash)) if plan.is_empty_config(&hash) || is_baseless(&hash) => {
+                Given::Empty
+            }
             (None, Slot::Config, Some(hash)) => {
                 if !by_hash.contains_key(&hash) && by_hash.len() < MAX_LOOKUPS {
                     by_hash.insert(hash.clone(), self.store.revision_with_hash(hash.clone()).await?);

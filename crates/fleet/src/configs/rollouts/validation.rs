@@ -9,7 +9,7 @@ use agent_config::{ConfigFile, ConfigFiles};
 use api::commands::Validation;
 use api::configs::NewFile;
 use model::assignment::{Fault, FaultKind};
-use model::{Assignment, AssignmentId, Slot, UnixMillis};
+use model::{Assignment, AssignmentId, UnixMillis};
 use opamp_proto::{InstanceUid, wire};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
 use super::super::placed::fit_for_people;
-use super::super::{Configs, Plan};
+use super::super::{Configs, Plan, candidate};
 use super::Rollouts;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, wrap};
@@ -56,23 +56,20 @@ pub(super) enum Outcome {
     Rejected(Fault),
 }
 
-fn render(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
+fn checked(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
     let files =
         files.iter().map(|it| ConfigFile::new(it.name.as_str(), it.content_type.clone(), it.body.as_str()));
     let files = ConfigFiles::try_new(files).map_err(|error| error.to_string())?;
-    plan.secrets.render(&files).map_err(|problem| problem.message)
+    plan.secrets.check(&files).map(|()| files).map_err(|problem| problem.message)
 }
 
 impl Candidate {
     /// What an agent would be offered.
-    fn config(&self, plan: &Plan) -> Option<wire::AgentConfigMap> {
-        let files = match self {
-            Self::Files(files) => render(plan, files).ok()?,
-            Self::Target(id) => {
-                plan.secrets.render(plan.revision(plan.assignment(*id)?.target?)?.files.as_ref()?).ok()?
-            }
-        };
-        Some(files.to_wire())
+    fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
+        match self {
+            Self::Files(files) => candidate::of_files(plan, agent, &checked(plan, files)?),
+            Self::Target(id) => candidate::of_target(plan, agent, *id),
+        }
     }
 }
 
@@ -91,7 +88,10 @@ impl Configs {
     pub(crate) async fn validate_here(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
         let (endpoint, plan) = (server.handler(), server.handler().configs.plan());
         let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
-        let config = request.candidate.config(&plan)?;
+        let config = match request.candidate.config(&plan, &agent) {
+            Ok(config) => config,
+            Err(why) => return Some((Uid(agent.instance_uid()), Some(Err(why)))),
+        };
         let verdict = endpoint.custom_messages.validate(&agent, config, RESPONSE_WITHIN).await;
         let masked = |error: String| fit_for_people(&plan.secrets.scrubber.text(&error));
         Some((Uid(agent.instance_uid()), verdict.map(|verdict| verdict.map_err(masked))))
@@ -116,7 +116,8 @@ impl Configs {
         agents: Vec<InstanceUid>,
         files: Vec<NewFile>,
     ) -> Result<Validation, ApiError> {
-        render(&self.plan(), &files).map_err(|why| ApiError::unprocessable(Some("files".to_owned()), why))?;
+        checked(&self.plan(), &files)
+            .map_err(|why| ApiError::unprocessable(Some("files".to_owned()), why))?;
         let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files) };
         let nobody = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
                       accepts_remote_config and a validation command";
@@ -152,7 +153,7 @@ impl Rollouts {
         assignment: &Assignment,
         candidates: &[(InstanceUid, bool)],
     ) -> Outcome {
-        if assignment.batches > 0 || assignment.slot != Slot::Config {
+        if assignment.batches > 0 || !assignment.slot.is_config() {
             return Outcome::Passed(0);
         }
         let known =

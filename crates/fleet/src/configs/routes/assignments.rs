@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::assignment::DEFAULT_BATCH_PERCENT;
+use model::assignment::slot::LAYER_PREFIX;
 use model::{Assignment, AssignmentId, AssignmentState, Role, Selector, Slot};
 use serde_json::json;
 use server_base::http::caller::Caller;
@@ -181,13 +182,18 @@ pub(super) async fn remove(
     Ok(if clear { StatusCode::ACCEPTED } else { StatusCode::NO_CONTENT })
 }
 
-/// A revision of a configuration, the last one when no number is given.
+/// A revision of a configuration, the last one when no number is given, and the slot that its name asks for.
 pub(super) async fn revision_of(
     context: &Context,
     config: &str,
     number: Option<u32>,
 ) -> Result<(RevisionRow, Slot), ApiError> {
-    let row = context.store.config(config).await?.ok_or_else(|| unknown_config(config))?;
+    let layer = config.strip_prefix(LAYER_PREFIX).filter(|name| !name.contains('/'));
+    let config = layer.unwrap_or(config);
+    let mut row = context.store.config(config).await?.ok_or_else(|| unknown_config(config))?;
+    if layer.is_some() {
+        row.slot = Slot::Layer(row.id);
+    }
     let Some(number) = number else { return Ok((row.latest, row.slot)) };
     let found = context.store.revision(row.id, number).await?.map(|(revision, _)| (revision, row.slot));
     found.ok_or_else(|| ApiError::not_found(format!("{config} has no revision {number}")))

@@ -152,6 +152,7 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
     };
     let mut status = AssignmentStatus::default();
     status.kind = one.slot.kind().to_owned();
+    status.layer = one.slot.is_layer();
     status.version = known.and_then(|known| known.version());
     status.unhealthy = counts.iter().filter(has_applied).map(|count| count.unhealthy).sum();
     status.rollout_batch_percent = Some(one.rollout_percent.into());
@@ -215,12 +216,8 @@ fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) 
     }
     // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
     if one.state != AssignmentState::Clearing {
-        // `matches` judges by capabilities alone, not by platforms or signals.
-        let unsuited = if one.slot == model::Slot::Config {
-            0
-        } else {
-            progress.incapable.saturating_sub(matches.incapable)
-        };
+        // `matches` judges by capabilities alone, not by platforms, signals or variables.
+        let unsuited = progress.incapable.saturating_sub(matches.incapable);
         let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsuited);
         progress.offline += missing.min(offline);
         progress.waiting += missing.saturating_sub(offline);

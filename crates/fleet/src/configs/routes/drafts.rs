@@ -123,7 +123,7 @@ fn files(files: Vec<NewFile>) -> Result<ConfigFiles, agent_config::InvalidFiles>
 fn problems(plan: &Plan, files: &ConfigFiles) -> Vec<ConfigProblem> {
     let mut found = check(files);
     if found.iter().all(|one| one.severity != Severity::Error) {
-        found.extend(plan.secrets.offer(files).err());
+        found.extend(plan.secrets.check(files).err());
     }
     found.into_iter().map(problem).collect()
 }

@@ -7,10 +7,10 @@ use axum::extract::State;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart};
-use store::agents::affected::Scope;
 
 use super::assignments::{find, revision_of};
 use super::overrides::known_agent;
+use crate::configs::impact::Planned;
 use crate::context::Context;
 
 /// Stopped Collectors that are named.
@@ -43,5 +43,5 @@ pub(super) async fn of_pin(
     known_agent(&context, uid).await?;
     super::configs::only_config(&config)?;
     let (row, _) = revision_of(&context, &config, revision).await?;
-    Ok(Json(context.configs.impact(Scope::Agent(uid), row.id, NAMED).await?.0))
+    Ok(Json(context.configs.impact(Planned::Pin(uid), &row, NAMED).await?.0))
 }

@@ -19,7 +19,7 @@ use store::{AgentQuery, PreviewOutcome};
 use super::assignments::{find, percent, revision_of, selector};
 use super::strategy;
 use crate::configs::Plan;
-use crate::configs::impact::{self, Refused};
+use crate::configs::impact::{Planned, Refused};
 use crate::configs::missing_components;
 use crate::configs::preview::Proposal;
 use crate::context::Context;
@@ -100,6 +100,7 @@ pub(super) async fn preview(
     let (row, slot) = revision_of(&context, &config, revision).await?;
     let plan = context.configs.plan();
     let like = assignment.as_deref().map(|id| find(&plan, id)).transpose()?;
+    let slot = like.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
     let (percent, asked) = (percent(batch_percent)?, strategy::parse(asked)?);
     let (percent, how) = match like {
         Some(one) => strategy::inherit(&plan, (one, &row), percent, asked),
@@ -111,13 +112,14 @@ pub(super) async fn preview(
     crate::context::check_selector(&caller, &selector)?;
     let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
-    let (impact, refused) = match slot {
-        Slot::Config => context.configs.impact(impact::scope(&plan, proposal), row.id, limit).await?,
-        _ => (Impact::default(), Refused::new()),
+    let (impact, refused) = match slot.is_config() {
+        true => context.configs.impact(Planned::Assignment(proposal), &row, limit).await?,
+        false => (Impact::default(), Refused::new()),
     };
+    let places = context.store.slot_places(slot, refused.keys().copied().collect()).await?;
     for (agent, _) in refused.values() {
         let count = match agent.connected {
-            _ if agent.revision == Some(row.id) => &mut found.has,
+            _ if places.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => &mut found.has,
             true => &mut found.gets,
             false => &mut found.offline,
         };
@@ -192,7 +194,7 @@ fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &
     }
 }
 
-/// Lists the packages and connection profiles that are assigned to an agent.
+/// Lists the layers, packages and connection profiles that are assigned to an agent.
 #[utoipa::path(get, path = "/agents/{uid}/assignments", operation_id = "list_agent_assignments", tag = "assignments",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "Each with its state on the agent.", body = AgentAssignmentList)))]

@@ -145,7 +145,7 @@ pub(super) fn gates(could: Coverage, slot: Slot, strategy: &Strategy, percent: u
     let (first, later) = strategy.soaks(percent);
     let soaks = !first.max(later).is_zero();
     let measures = soaks && strategy.telemetry_gate != Some(false) && slot != Slot::Telemetry;
-    let validates = slot == Slot::Config && !strategy.is_at_once(percent);
+    let validates = slot.is_config() && !strategy.is_at_once(percent);
     let mut gates = GateCoverage::default();
     (gates.agents, gates.health) = (could.agents, could.health);
     gates.components = soaks.then_some(could.components);

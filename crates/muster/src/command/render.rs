@@ -1,0 +1,49 @@
+//! `muster configs render`: what one agent gets, and from which layer.
+
+use api::layers::{RenderedConfig, RenderedPart};
+
+use super::agents::whole_uid;
+use crate::cli::{ConfigsRender, Global};
+use crate::context::client;
+use crate::failure::{Failure, Kind};
+use crate::output::{self, safe};
+
+pub(super) async fn render(args: ConfigsRender, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let rendered = client.rendered_config(&whole_uid(&client, &args.agent).await?).await?;
+    let names = || rendered.parts.iter().map(|part| part.config.clone()).collect();
+    output::value(args.output.format, &rendered, || page(&rendered), names)?;
+    match &rendered.withheld {
+        Some(why) => {
+            Err(Failure::new(Kind::Conflict, format!("the agent is offered nothing: {}", safe(why))))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The files, with everything else as YAML comments.
+fn page(rendered: &RenderedConfig) -> String {
+    let mut lines: Vec<_> = rendered.parts.iter().flat_map(part).collect();
+    if lines.is_empty() {
+        lines.push("# No configuration is assigned to this agent.".to_owned());
+    }
+    for one in &rendered.variables {
+        lines.push(format!("# variable {} = {} ({})", safe(&one.key), safe(&one.value), one.source));
+    }
+    lines.extend(rendered.conflicts.iter().map(|conflict| format!("# conflict {}", safe(conflict))));
+    lines.extend(rendered.hash.iter().map(|hash| format!("# hash {hash}")));
+    for file in &rendered.files {
+        lines.push(format!("--- # file {:?}", safe(&file.name)));
+        lines.extend(file.body.lines().map(safe));
+    }
+    lines.join("\n")
+}
+
+fn part(part: &RenderedPart) -> Vec<String> {
+    let kind = if part.layer { "layer" } else { "base" };
+    let revision =
+        part.revision.map_or_else(|| "adds nothing".to_owned(), |number| format!("revision {number}"));
+    let by = part.assignment.as_ref().map_or_else(|| "pinned".to_owned(), |id| format!("assignment {id}"));
+    let details = part.provides.iter().chain(&part.reason).map(|text| format!("#   {}", safe(text)));
+    [format!("# {kind} {} {revision} ({by})", safe(&part.config))].into_iter().chain(details).collect()
+}
