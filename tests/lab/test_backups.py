@@ -1,5 +1,6 @@
 """Backups and restores of volumes, on real engines, with PostgreSQL and an S3 server."""
 
+import hashlib
 import json
 import os
 import pathlib
@@ -7,13 +8,14 @@ import re
 import shutil
 import struct
 import subprocess
+import time
 
 import debian_images
 import s3
 import wire
 from cluster import Cluster
 from plane import AGENT, join
-from world import ROOT, check, equal, full_only, wait_for
+from world import ROOT, check, equal, full_only, starts_first, wait_for
 
 GUIDE = (ROOT / "docs/guide/backups.md").read_text()
 DATABASE = """name: shop
@@ -35,16 +37,16 @@ services:
 volumes: {data: {}}
 """
 SCRATCH = "app/files-1:/scratch"
-# nginx with its default limits. It slows responses down, so that a download can be interrupted.
+# nginx with its default limits.
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http {
-  log_format brief '$request_method $status $http_muster_offset';
+  log_format brief '$request_method $status $http_muster_offset $request_length $bytes_sent';
   access_log access.log brief;
   client_body_temp_path body; proxy_temp_path proxy;
   server {
     listen ADDRESS:5443 ssl; ssl_certificate proxy.pem; ssl_certificate_key proxy.key;
     location / {
-      proxy_pass https://ADDRESS:5050; proxy_http_version 1.1; limit_rate 3m;
+      proxy_pass https://ADDRESS:5050; proxy_http_version 1.1; limit_rate RATE;
       proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
     }
   }
@@ -359,14 +361,13 @@ def test_a_container_that_is_stopped_for_a_backup_starts_again_when_the_server_o
         until("the backup", lambda backup=backup: plane.api("GET", f"/api/v1/backups/{backup['id']}")["state"], "failed")
 
 
-@full_only
-def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_resumes(world):
-    cluster = Cluster(world, hosts=1)
+def behind_nginx(world, cluster, rate="0"):
+    """Connects the only host through nginx and deploys FILES. Returns nginx and its command."""
     plane, host, folder = cluster.plane, cluster.hosts[0], world.folder
     names = f"-subj /CN=proxy -addext subjectAltName=IP:{wire.CLIENT} -addext basicConstraints=CA:FALSE"
     make = f"openssl req -x509 -newkey rsa:2048 -nodes -keyout proxy.key -out proxy.pem {names}"
     subprocess.run(make.split(), cwd=folder, check=True, capture_output=True)
-    (folder / "nginx.conf").write_text(NGINX)
+    (folder / "nginx.conf").write_text(NGINX.replace("RATE", rate))
     command = cluster.lab.client("nginx", "-p", folder, "-e", "stderr", "-c", folder / "nginx.conf")
     nginx = world.start("nginx", command)
     host.kill_unit(AGENT, stay=True)
@@ -378,14 +379,74 @@ def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_
     host.start_unit(AGENT)
     plane.until_host("h1", "online")
     plane.deployed("app", FILES)
+    return nginx, command
+
+
+@full_only
+def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_resumes(world):
+    cluster = Cluster(world, hosts=1)
+    plane, host, folder = cluster.plane, cluster.hosts[0], world.folder
+    nginx, command = behind_nginx(world, cluster, rate="3m")  # Slow, so that a download can be interrupted.
     digest = cluster.inside("app", "files", "sh", "-c", "head -c 30000000 /dev/urandom >/data/noise; md5sum /data/noise")
-    back_up(plane, "app/data")
+    bucket, proxy = s3.Seaweed(world, cluster.lab), s3.Unreliable(world, cluster.lab)
+    bucket.wait()
+    equal(set_target(plane, proxy.endpoint)[0], 0, "setting the target")
+    plane.must("volumes", "backup", "app/data", "--target", "offsite", seconds=600)
+    until("files on the server", lambda: list((plane.data / "volume-backups").rglob("*.age")), [])
     check("PATCH 413" in (folder / "access.log").read_text(), "nginx refused no part")
 
     cluster.inside("app", "files", "rm", "/data/noise")
     plane.must("volumes", "restore", "app/data", "--yes", "--no-wait")
-    wait_for("the download", lambda: host.run("sh", "-c", "ls /var/lib/docker/volumes/*/_data/noise", check=False)[0] == 0, 90)
+    wait_for("the download", lambda: host.run("sh", "-c", "find /var/lib/docker/volumes -name noise -size +4M", check=False)[1].startswith("/"), 90)
     nginx.kill()
     world.start("nginx", command)
     wait_for("the restored file", lambda: cluster.inside("app", "files", "md5sum", "/data/noise") == digest, 120, pause=0.5)
-    check(re.search("GET 200 [1-9]", (folder / "access.log").read_text()), "the download did not resume")
+    resumed = re.search(r"GET 200 ([1-9]\d*)", (folder / "access.log").read_text())
+    check(resumed, "the download did not resume")
+    check(any(abs(it - int(resumed[1])) < 100_000 for it in proxy.ranges), f"resumed at {resumed[1]}, but S3 was read from {proxy.ranges}")
+
+
+@full_only
+@starts_first
+def test_a_2_gib_backup_and_its_restore_pass_nginx_and_a_failing_s3_with_at_most_half_of_it_repeated(world):
+    size, cluster = 2 << 30, Cluster(world, hosts=1, joined=False)
+    plane, host = cluster.plane, cluster.hosts[0]
+    if optimised := os.environ.get("MUSTER_INSTALLED_BIN"):  # An unoptimised server encrypts only about 4 MB/s.
+        cluster.replace_plane(pathlib.Path(optimised))
+    join(plane, host)
+    wire.run("mount", "-o", "remount,size=6g", str(host.folder / "disk"))
+    bucket, proxy = s3.Seaweed(world, cluster.lab), s3.Unreliable(world, cluster.lab)
+    behind_nginx(world, cluster)
+    bucket.wait()
+    equal(set_target(plane, proxy.endpoint)[0], 0, "setting the target")
+    noise = pathlib.Path(next(it["Source"] for it in cluster.one("app", "files")[1]["Mounts"] if it["Destination"] == "/data"), "noise")
+    directory = host.folder / "disk/docker/volumes"
+    written = hashlib.sha256()
+    with (directory / noise.relative_to("/var/lib/docker/volumes")).open("wb") as file:
+        for _ in range(size >> 20):
+            written.update(block := os.urandom(1 << 20))
+            file.write(block)
+
+    def moved(*argv):
+        """Runs a command, and returns the bytes that each connection carried, in multiples of the data."""
+        log, started = world.folder / "access.log", time.monotonic()
+        log.write_text("")
+        proxy.uploaded = proxy.downloaded = 0
+        plane.must("volumes", *argv, seconds=3600)
+        requests = [line.split() for line in log.read_text().splitlines()]
+        counts = {"host and server": sum(int(it[3]) + int(it[4]) for it in requests), "to S3": proxy.uploaded, "from S3": proxy.downloaded}
+        shares = {name: round(count / size, 3) for name, count in counts.items()}
+        print(f"     {argv[0]} in {time.monotonic() - started:.0f} s: {shares}", flush=True)
+        return shares
+
+    shares = moved("backup", "app/data", "--target", "offsite")
+    check(all(1 <= it <= 1.5 for it in shares.values()), f"the backup moved {shares}")
+    until("files on the server", lambda: list((plane.data / "volume-backups").rglob("*.age")), [])
+    cluster.inside("app", "files", "rm", "/data/noise")
+    shares = moved("restore", "app/data", "--yes")
+    check(shares.pop("to S3") == 0 and all(1 <= it <= 1.5 for it in shares.values()), f"the restore moved {shares}")
+    (restored,) = directory.glob("*/_data/noise")
+    with restored.open("rb") as file:
+        equal(hashlib.file_digest(file, "sha256").hexdigest(), written.hexdigest(), "the restored file")
+    equal(cluster.inside("app", "files", "stat", "-c", "%s", "/data/noise").strip(), str(size), "its size in the container")
+    check(all(proxy.faults[it] for it in ("refused", "dropped", "lost", "broken")), f"the faults were {proxy.faults}")

@@ -9,6 +9,7 @@
 mod backup;
 mod manifest;
 mod parts;
+mod ranges;
 mod records;
 mod restore;
 mod retention;

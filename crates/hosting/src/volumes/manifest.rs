@@ -1,7 +1,7 @@
 //! A backup file describes itself, for a server that was restored without its record. The record precedes the host's
 //! stream as a skippable zstd frame (RFC 8878, section 3.1.2), which decompressors ignore. Older files have none.
 
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor, Read, Seek, SeekFrom};
 
 use super::records::BackupRecord;
 
@@ -16,12 +16,24 @@ pub(super) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
 
 /// Splits a decrypted file into its manifest and the stream that the host sent.
 pub(super) fn split(mut plain: impl Read) -> io::Result<(Option<BackupRecord>, impl Read)> {
-    let (mut start, mut manifest) = (Vec::new(), None);
-    plain.by_ref().take(8).read_to_end(&mut start)?;
-    if let Some(size) = start.strip_prefix(&MAGIC).and_then(|size| size.try_into().ok()) {
-        let size = u32::from_le_bytes(size).min(MAX_SIZE);
-        manifest = Some(serde_json::from_reader(plain.by_ref().take(size.into()))?);
+    let ((mut start, size), mut manifest) = (header(&mut plain)?, None);
+    if let Some(size) = size {
+        manifest = Some(serde_json::from_reader(plain.by_ref().take(size))?);
         start.clear();
     }
     Ok((manifest, Cursor::new(start).chain(plain)))
+}
+
+/// Moves from the start of a decrypted file to an offset in the stream that the host sent.
+pub(super) fn skip_to(plain: &mut (impl Read + Seek), offset: u64) -> io::Result<()> {
+    let (start, size) = header(plain)?;
+    plain.seek(SeekFrom::Start(size.map_or(0, |it| start.len() as u64 + it) + offset)).map(drop)
+}
+
+/// The first bytes, and the size of the manifest if they announce one.
+fn header(plain: &mut impl Read) -> io::Result<(Vec<u8>, Option<u64>)> {
+    let mut start = Vec::new();
+    plain.take(8).read_to_end(&mut start)?;
+    let size = start.strip_prefix(&MAGIC).and_then(|size| size.try_into().ok());
+    Ok((start, size.map(|it| u32::from_le_bytes(it).min(MAX_SIZE).into())))
 }

@@ -1,7 +1,7 @@
 //! Where hosts send and fetch backups. The server encrypts and decrypts them on the way, with bounded memory.
 
 use std::fs::{DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
@@ -29,6 +29,7 @@ use tempfile::NamedTempFile;
 use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 
 use super::manifest;
+use super::ranges::Ranges;
 use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
 use super::target::{TargetRecord, remote};
 use crate::Context;
@@ -154,10 +155,9 @@ fn encrypt(
     Ok((file, described))
 }
 
-/// A file's manifest, and the stream that the host sent.
-fn decrypt(input: impl Read, identity: &Identity) -> io::Result<(Option<BackupRecord>, impl Read)> {
+fn decrypt<R: Read>(input: R, identity: &Identity) -> io::Result<age::stream::StreamReader<R>> {
     let decryptor = age::Decryptor::new(input).map_err(io::Error::other)?;
-    manifest::split(decryptor.decrypt(std::iter::once(identity as _)).map_err(io::Error::other)?)
+    decryptor.decrypt(std::iter::once(identity as _)).map_err(io::Error::other)
 }
 
 /// Decrypts a whole file, which authenticates it. The outer error is a failed download, the inner one a bad file.
@@ -175,6 +175,7 @@ pub(super) fn inspect(
     });
     let mut content = Hashing(io::sink(), Sha256::new());
     let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identity)
+        .and_then(manifest::split)
         .and_then(|(manifest, mut stream)| io::copy(&mut stream, &mut content).map(|_| manifest));
     let content_digest = format!("sha256:{}", hex::encode(content.1.finalize()));
     let file = BackupFile { content_digest, sha256: hex::encode(digest.finalize()), size };
@@ -200,6 +201,10 @@ pub(super) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<
     matches.then_some(()).ok_or_else(|| format!("checksum mismatch after {size} of {} bytes", expected.size))
 }
 
+trait Stored: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> Stored for T {}
+
 /// Sends a backup to the host that is restoring it.
 async fn send(
     State(context): State<Context>,
@@ -213,20 +218,22 @@ async fn send(
     let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
     let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
     let target = context.store.record::<TargetRecord>(&backup.target).await?;
-    let chunks = match read_local(&context, &backup).await {
-        Ok(chunks) => Ok(chunks),
+    let size = backup.file.as_ref().ok_or_else(|| unreadable("it has no file".to_owned()))?.size;
+    let input: Box<dyn Stored> = match tokio::fs::File::open(context.backups.directory.join(&backup.key))
+        .await
+    {
+        Ok(file) => Box::new(file.into_std().await),
         Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
-            Some(object) => object.read(None).await.map_err(describe),
-            None => Err(describe(error)),
+            Some(object) => Box::new(Ranges::open(object, size).await.map_err(describe).map_err(unreadable)?),
+            None => return Err(unreadable(describe(error))),
         },
     };
-    let (input, identity) =
-        (StreamReader::new(chunks.map_err(unreadable)?), super::identity(&context).await?);
+    let identity = super::identity(&context).await?;
     let (sender, mut plain) = tokio::sync::mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let forward = || {
-            let (_, mut reader) = decrypt(SyncIoBridge::new(input), &identity)?;
-            io::copy(&mut (&mut reader).take(offset), &mut io::sink())?;
+            let mut reader = decrypt(input, &identity)?;
+            manifest::skip_to(&mut reader, offset.min(size))?;
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK);
                 (&mut reader).take(CHUNK as u64).read_to_end(&mut chunk)?;

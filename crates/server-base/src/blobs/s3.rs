@@ -234,7 +234,17 @@ impl Object {
                     retry(LATER_RETRIES, || s3.put_part(&self.path, &upload, index, part.clone())).await?,
                 );
             }
-            retry(LATER_RETRIES, || s3.complete_multipart(&self.path, &upload, parts.clone())).await.map(drop)
+            let completed =
+                retry(LATER_RETRIES, || s3.complete_multipart(&self.path, &upload, parts.clone())).await;
+            match completed {
+                // If the response to a completion is lost, its repetition finds no upload.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound && self.size().await.ok() == Some(size) =>
+                {
+                    Ok(())
+                }
+                completed => completed.map(drop),
+            }
         };
         let result = send.await;
         if result.is_err() {

@@ -69,6 +69,24 @@ async fn only_the_part_that_failed_is_sent_again() {
 }
 
 #[tokio::test]
+async fn an_upload_that_is_gone_at_its_completion_counts_only_if_the_object_is_there() {
+    fn answer(line: &str, size: u64) -> Response {
+        match line {
+            "POST uploadId=u" => {
+                (StatusCode::NOT_FOUND, "<Error><Code>NoSuchUpload</Code></Error>").into_response()
+            }
+            "HEAD " => [("content-length", size.to_string())].into_response(),
+            _ => accept(),
+        }
+    }
+    write_two_parts(&serve(|line, _| answer(line, PART + 1)).await.0).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(PART + 2).unwrap();
+    let error = serve(|line, _| answer(line, PART + 1)).await.0.write(file.path()).await.unwrap_err();
+    assert!(error.to_string().contains("NoSuchUpload"), "{error}");
+}
+
+#[tokio::test]
 async fn a_bucket_with_object_lock_gets_checksums_once_it_has_asked() {
     let (object, log) = serve(|line, _| match line.starts_with("PUT") && !line.ends_with("checksum") {
         true => {
