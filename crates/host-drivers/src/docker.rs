@@ -16,6 +16,7 @@ mod list;
 pub mod logs;
 mod network;
 mod observe;
+mod origin;
 mod pull;
 mod spec;
 mod status;
@@ -87,6 +88,8 @@ pub struct Engine {
     restart_policies: Mutex<HashMap<String, String>>,
     /// Compose containers that were started again after a failed adoption.
     resumed: Mutex<BTreeSet<String>>,
+    /// The repositories that were pulled from, each with the digest that a tag led to.
+    pulled: Mutex<BTreeSet<(String, String)>>,
     /// What the engine warned of when it created a container, by id.
     warnings: Mutex<HashMap<String, String>>,
 }

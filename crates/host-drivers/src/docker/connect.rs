@@ -39,6 +39,9 @@ impl ApiVersion {
     /// Interfaces can be named that direct routing is allowed from.
     pub(crate) const TRUSTED_INTERFACES: Self = Self { major: 1, minor: 50 };
 
+    /// The containerd image store tells which repositories an image came from or went to.
+    pub(crate) const IMAGE_IDENTITY: Self = Self { major: 1, minor: 53 };
+
     /// The version to speak with an engine that knows these, or why there is none.
     fn settle(oldest: Self, newest: Self) -> Result<Self, String> {
         let chosen = newest.min(Self::NEWEST);
@@ -142,6 +145,7 @@ impl Engine {
             held: Mutex::default(),
             restart_policies: Default::default(),
             resumed: Default::default(),
+            pulled: Mutex::default(),
             warnings: Mutex::default(),
         })
     }
@@ -177,7 +181,7 @@ fn url_safe_auth(mut request: BollardRequest) -> BollardRequest {
 
 /// Puts the version into the path. The library leaves it out, and without it the engine's own default decides how it
 /// behaves.
-fn versioned(mut request: BollardRequest, api: ApiVersion) -> BollardRequest {
+pub(super) fn versioned(mut request: BollardRequest, api: ApiVersion) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
     let path = parts.path_and_query.as_ref().map_or("/", |path| path.as_str());
     if path.starts_with("/v1.") {

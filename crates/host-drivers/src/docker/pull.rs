@@ -9,7 +9,6 @@ use bollard::models::CreateImageInfo;
 use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
 use futures_util::StreamExt;
 use host_proto::desired::{Image, Registry, RegistryAuth};
-use host_proto::report::ResolvedImage;
 use host_proto::task::BUILT_IN_REGISTRY;
 use reconcile::Trouble;
 use reconcile::images::{Reference, pull_name};
@@ -17,7 +16,7 @@ use reconcile::images::{Reference, pull_name};
 use super::trouble::{of, retry, status_of, within};
 use super::{Engine, credential_helper};
 
-const LOOK: Duration = Duration::from_secs(10);
+pub(super) const LOOK: Duration = Duration::from_secs(10);
 const REMOVE: Duration = Duration::from_secs(60);
 /// A pull that says nothing for this long has come to a standstill: a registry that hangs must not hold an image for ever.
 const SILENCE: Duration = Duration::from_secs(120);
@@ -68,18 +67,6 @@ impl Engine {
         None
     }
 
-    /// The digest of an image in the repository of `reference`, or its id if it has none there.
-    pub(super) async fn resolve_image(&self, id: &str, reference: &str) -> Option<ResolvedImage> {
-        let image = within(LOOK, "inspect image", self.docker.inspect_image(id)).await.ok()?;
-        // The engine lists Docker Hub's repositories by their short names.
-        let short =
-            |name: &str| name.trim_start_matches("docker.io/").trim_start_matches("library/").to_owned();
-        let repository = short(&Reference::parse(&self.engine_name(reference)).name);
-        let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
-        let digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
-        Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
-    }
-
     /// Pulls an image. `progress` is told what the engine says, a line at a time.
     pub async fn pull(
         &self,
@@ -106,6 +93,12 @@ impl Engine {
         // A broken helper must not stop the pull of a public image.
         let credentials = found.clone().unwrap_or_default();
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));
+        let mut progress = |line: &str| {
+            if let Some(digest) = line.strip_prefix("Digest: ").filter(|_| reference.digest.is_none()) {
+                self.remember_pull(&reference.name, digest);
+            }
+            progress(line);
+        };
         let all = async {
             loop {
                 match tokio::time::timeout(SILENCE, lines.next()).await {

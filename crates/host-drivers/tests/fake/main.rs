@@ -375,6 +375,38 @@ async fn state_11_a_stream_of_events_that_is_silent_is_opened_again_and_nothing_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn r44_in_the_containerd_store_an_image_is_local_unless_it_came_from_its_repository() {
+    let from = |repository: &str| json!({"Identity": {"Pull": [{"Repository": repository}]}});
+    for (name, digest, identity, pulls, local) in [
+        ("app", "sha256:1", Some(json!({})), false, true),
+        ("app", "sha256:1", Some(from("docker.io/library/nginx")), false, true),
+        ("app", "sha256:1", Some(from("docker.io/library/app")), false, false),
+        ("r.example:5000/app", "sha256:1", Some(from("r.example/app")), false, false),
+        // Before API 1.53.
+        ("app", "sha256:1", None, false, true),
+        ("app", "sha256:1", None, true, false),
+        // The classic store.
+        ("app", "sha256:2", None, false, false),
+    ] {
+        let fake = healthy(vec![summary(1, "running", "Up 1 minute")]);
+        let container = json!({"Config": {"Image": name}, "State": {"Status": "running", "Running": true}});
+        fake.on("GET /v1.41/containers/*/json", Answer::json(200, &container));
+        let image = json!({"Id": "sha256:1", "RepoDigests": [format!("{name}@{digest}")]});
+        fake.on("GET /v1.41/images/*/json", Answer::json(200, &image));
+        let too_new = Answer::json(400, &json!({"message": "client version 1.53 is too new"}));
+        fake.on("GET /v1.53/images/*/json", identity.as_ref().map_or(too_new, |it| Answer::json(200, it)));
+        fake.on("POST /v1.41/images/create", Answer::json(200, &json!({"status": "Digest: sha256:1"})));
+        let engine = connect(&fake).await.unwrap();
+        if pulls {
+            engine.pull(name, &Default::default(), None, |_| {}).await.unwrap();
+        }
+        let seen = Observer::new(engine).observe(None, &Look::default()).await;
+        let resolved = seen.containers.known().unwrap()[0].details.clone().unwrap().resolved_image.unwrap();
+        assert_eq!((resolved.digest.as_str(), resolved.local), (digest, local), "{name} {identity:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn r44_an_image_is_pulled_by_digest_with_the_credential_of_its_registry_alone() {
     let fake = healthy(Vec::new());
     let lines = r#"{"status":"Pulling from app","id":"latest"}

@@ -1,0 +1,54 @@
+//! Whether an image is in a registry, where other hosts can get it, or only on this host (R44).
+
+use std::sync::PoisonError;
+
+use host_proto::desired::registry_of;
+use host_proto::report::ResolvedImage;
+use reconcile::images::Reference;
+
+use super::connect::versioned;
+use super::pull::LOOK;
+use super::trouble::within;
+use super::{ApiVersion, Engine};
+
+impl Engine {
+    /// The digest of an image in the repository of `reference`, or its id if it has none there.
+    pub(super) async fn resolve_image(&self, id: &str, reference: &str) -> Option<ResolvedImage> {
+        let image = within(LOOK, "inspect image", self.docker.inspect_image(id)).await.ok()?;
+        let reference = Reference::parse(&self.engine_name(reference));
+        let repository = short(&reference.name);
+        let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
+        let mut digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
+        // In the containerd image store the id is the digest, and every tag makes it a repository digest.
+        if digest == Some(id) && !self.is_in_repository(id, repository).await {
+            digest = None;
+        }
+        Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
+    }
+
+    pub(super) fn remember_pull(&self, repository: &str, digest: &str) {
+        let mut pulled = self.pulled.lock().unwrap_or_else(PoisonError::into_inner);
+        pulled.insert((short(repository).to_owned(), digest.to_owned()));
+    }
+
+    /// An engine that is too old to tell refuses the request. Its image then counts as local, unless we pulled it.
+    async fn is_in_repository(&self, id: &str, repository: &str) -> bool {
+        let key = (repository.to_owned(), id.to_owned());
+        if self.pulled.lock().unwrap_or_else(PoisonError::into_inner).contains(&key) {
+            return true;
+        }
+        let docker =
+            self.docker.clone().with_request_modifier(|it| versioned(it, ApiVersion::IMAGE_IDENTITY));
+        let image = within(LOOK, "inspect image", docker.inspect_image(id)).await.ok();
+        let sources = image.and_then(|it| it.identity?.pull).into_iter().flatten();
+        // containerd records a registry without its port.
+        let port = registry_of(repository).rsplit_once(':').map(|(_, port)| format!(":{port}/"));
+        let wanted = port.map_or_else(|| repository.to_owned(), |port| repository.replacen(&port, "/", 1));
+        sources.filter_map(|it| it.repository).any(|it| short(&it) == wanted)
+    }
+}
+
+/// The engine lists Docker Hub's repositories by their short names.
+fn short(name: &str) -> &str {
+    name.trim_start_matches("docker.io/").trim_start_matches("library/")
+}
