@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::assignments::GateCoverage;
 use crate::components::CheckedPreview;
 
 /// The destructive effects of assigning, pinning, rolling back or clearing a configuration.
@@ -71,6 +72,9 @@ pub struct ImpactPreview {
     #[serde(default)]
     #[schema(required)]
     pub impact: Impact,
+    /// What the rollout's gates would cover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gates: Option<GateCoverage>,
     /// Who would get the revision.
     #[serde(flatten)]
     pub checked: CheckedPreview,

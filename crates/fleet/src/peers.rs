@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 pub(crate) mod route {
     pub(crate) const CATCH_UP: &str = "/catch-up";
     pub(crate) const COUNT: &str = "/count";
+    pub(crate) const COVERAGE: &str = "/coverage";
     pub(crate) const FLUSH: &str = "/flush";
     pub(crate) const METRICS: &str = "/metrics";
     pub(crate) const POLL: &str = "/poll";
@@ -29,6 +30,7 @@ pub(crate) mod route {
     pub(crate) const RETRY: &str = "/retry";
     pub(crate) const SESSIONS: &str = "/sessions";
     pub(crate) const SYNC: &str = "/sync";
+    pub(crate) const VALIDATE: &str = "/validate";
 }
 
 /// How long a call may take. A peer may have to apply a new plan to all its agents first.

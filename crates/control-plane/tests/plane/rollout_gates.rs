@@ -336,6 +336,12 @@ async fn a_component_that_turns_unhealthy_under_a_healthy_root_stops_the_rollout
     };
     report(&mut agent, true).await;
     config(&operator, GOOD).await;
+    let plan =
+        operator.done("POST", "/assignments/preview", json!({ "config": "web", "selector": "" })).await;
+    assert_eq!(
+        plan["gates"],
+        json!({ "agents": 1, "health": 1, "components": 1, "telemetry": 0, "validation": 0 })
+    );
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
     apply(&mut agent).await;
     operator.when("the gate", ASSIGNMENT, |one| one["gates"]["components"] == 1).await;

@@ -123,6 +123,7 @@ fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/trust/decisions", Operator, json!({ "action": "approve", "agents": [UID] })),
         ("POST", "/restarts", Operator, json!({ "agents": [UID] })),
         ("GET", "/restarts/{id}", Viewer, Value::Null),
+        ("POST", "/agents/validate-config", Operator, json!({ "selector": "", "files": [] })),
         ("GET", "/agents/{uid}/custom-messages", Operator, Value::Null),
         ("POST", "/agents/{uid}/custom-messages", Operator, json!({ "capability": "a.b", "type": "c" })),
     ]

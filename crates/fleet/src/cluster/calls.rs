@@ -26,7 +26,7 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         )
         .route(route::COUNT, post(async |State(server): Agents| Json(server.agents().len())))
         .route(
-            Configs::COVERAGE,
+            route::COVERAGE,
             post(async |State(server): Agents, Json(survey)| Json(Configs::survey(server, survey).await)),
         )
         .route(route::FLUSH, post(flush))
@@ -42,7 +42,7 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         .route(route::SESSIONS, post(find_sessions))
         .route(route::SYNC, post(sync))
         .route(
-            Configs::VALIDATE,
+            route::VALIDATE,
             post(async |State(server): Agents, Json(request)| {
                 Json(Configs::validate_here(&server, &request).await)
             }),

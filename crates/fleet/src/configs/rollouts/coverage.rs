@@ -17,6 +17,7 @@ use super::super::preview::{Proposal, preview_query};
 use super::super::{Configs, Plan, checked};
 use super::release::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::route;
 
 /// The longest hold that the samples in memory can span, together with the time that a symptom must last.
 const MAX_HOLD: Duration = Duration::from_secs(480);
@@ -86,9 +87,6 @@ pub(crate) struct Survey {
 }
 
 impl Configs {
-    /// The internal route of [`Self::survey`].
-    pub(crate) const COVERAGE: &str = "/coverage";
-
     /// How an agent delivers, if its metrics will still arrive after the update.
     pub(super) fn delivery(&self, agent: &LiveAgent, effects: Effects) -> Option<Baseline> {
         let is_replaced = effects.has_readers && !agent.data().relays_metrics.load(Ordering::Relaxed);
@@ -112,7 +110,7 @@ impl Configs {
         let (slot, selector, effects) =
             (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
         let survey = Survey { slot, revision, selector, stronger, effects };
-        let remote = self.peers.ask::<Coverage>(Configs::COVERAGE, &survey).await;
+        let remote = self.peers.ask::<Coverage>(route::COVERAGE, &survey).await;
         Ok(remote.into_iter().fold(Self::survey(server.clone(), survey).await, Coverage::plus))
     }
 

@@ -20,7 +20,7 @@ use super::super::placed::fit_for_people;
 use super::super::{Configs, Plan, candidate};
 use super::Rollouts;
 use crate::opamp::{Endpoint, LiveAgent};
-use crate::peers::{TIMEOUT, Uid, wrap};
+use crate::peers::{TIMEOUT, Uid, route, wrap};
 
 /// How long an agent has for its response: an agent that polls gets the request within 30 s by default.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(40);
@@ -81,9 +81,6 @@ fn capable(server: &Server<Endpoint>, uid: Uid) -> Option<Arc<LiveAgent>> {
 }
 
 impl Configs {
-    /// The internal route of [`Self::validate_here`].
-    pub(crate) const VALIDATE: &str = "/validate";
-
     /// `None` if this server holds no agent that can validate.
     pub(crate) async fn validate_here(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
         let (endpoint, plan) = (server.handler(), server.handler().configs.plan());
@@ -102,7 +99,7 @@ impl Configs {
         for peer in self.peers.cluster.peers() {
             if found.is_none() {
                 let answer =
-                    self.peers.cluster.call(&peer, Configs::VALIDATE, request, RESPONSE_WITHIN + TIMEOUT);
+                    self.peers.cluster.call(&peer, route::VALIDATE, request, RESPONSE_WITHIN + TIMEOUT);
                 found = answer.await.ok().flatten();
             }
         }

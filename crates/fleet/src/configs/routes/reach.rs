@@ -153,6 +153,8 @@ pub(super) async fn preview(
     let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
     let mut answer = ImpactPreview::default();
     answer.impact = impact;
+    let coverage = context.configs.coverage(&context.server, proposal, row.id).await?;
+    answer.gates = Some(strategy::gates(coverage, slot, &how, percent));
     answer.checked =
         CheckedPreview { preview, missing_components, stages, strategy: strategy::in_effect(&how, percent) };
     Ok(Json(answer))
