@@ -14,6 +14,7 @@ mod opamp;
 mod packages;
 mod peers;
 mod restarts;
+mod revocation;
 mod runtime;
 mod targets;
 mod telemetry;

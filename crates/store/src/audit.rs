@@ -10,6 +10,7 @@ use crate::error::StoreError;
 use crate::sql::{Row, params_from_iter};
 use crate::store::Store;
 use crate::value;
+use crate::webhooks::{self, Event};
 use crate::writer::Db;
 
 /// Who changed something.
@@ -38,13 +39,24 @@ pub struct AuditEntry {
     pub before: Option<Value>,
     /// What matters now.
     pub after: Option<Value>,
+    /// What webhooks are told about it.
+    pub event: Option<Box<Event>>,
 }
 
 impl AuditEntry {
     /// An entry of the server itself.
     pub fn of_system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
         let actor = Actor { kind: ActorKind::System, name: "muster".to_owned() };
-        Self { at, actor, address: String::new(), action, object: object.into(), before: None, after: None }
+        Self {
+            at,
+            actor,
+            address: String::new(),
+            action,
+            object: object.into(),
+            before: None,
+            after: None,
+            event: None,
+        }
     }
 
     /// The same about another object: one whose number the transaction makes.
@@ -109,7 +121,7 @@ pub enum AuditOrder {
 
 /// Writes an entry in the transaction of the change that it tells of.
 pub(crate) fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
-    let AuditEntry { at, actor, address, action, object, before, after } = entry;
+    let AuditEntry { at, actor, address, action, object, before, after, event } = entry;
     let mut statement = db.conn.prepare_cached(
         "INSERT INTO audit (at, actor_kind, actor, address, action, object, before, after)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
@@ -117,7 +129,7 @@ pub(crate) fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> 
     let json = |value: &Option<Value>| value.as_ref().map(Value::to_string);
     let kind = actor.kind.as_str();
     statement.submit((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
-    Ok(())
+    event.iter().try_for_each(|event| webhooks::raise(db, event, *at))
 }
 
 impl Store {

@@ -130,7 +130,10 @@ impl Store {
                 db.conn.query_row(&format!("{SELECT} WHERE c.id = ?1"), [id.0], from_row).optional()?;
             if let (Some(credential), 1..) = (&found, changed) {
                 let before = json!({ "label": credential.label, "agents": credential.agents });
-                audit::record(db, &entry.about(format!("token/{id}")).with(Some(before), None))?;
+                audit::record(
+                    db,
+                    &entry.about(format!("token/{id}")).with(Some(before), entry.after.clone()),
+                )?;
             }
             Ok(found)
         })

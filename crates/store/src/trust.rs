@@ -2,6 +2,7 @@
 
 mod admit;
 mod authorities;
+mod held;
 mod list;
 
 use model::trust::{Approval, Csr, Issued, Origin, Policy, Record};

@@ -35,17 +35,23 @@ pub enum EventKind {
     BackupFailed,
     /// A certificate could not be issued or renewed.
     CertificateFailed,
+    /// An agent was revoked.
+    AgentRevoked,
+    /// An enrolment token was revoked.
+    TokenRevoked,
 }
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::RolloutPaused,
         Self::RolloutRolledBack,
         Self::HostOffline,
         Self::DeploymentFailed,
         Self::BackupFailed,
         Self::CertificateFailed,
+        Self::AgentRevoked,
+        Self::TokenRevoked,
     ];
 
     /// The `type` of the payload.
@@ -57,6 +63,8 @@ impl EventKind {
             Self::DeploymentFailed => "deployment.failed",
             Self::BackupFailed => "backup.failed",
             Self::CertificateFailed => "certificate.failed",
+            Self::AgentRevoked => "agent.revoked",
+            Self::TokenRevoked => "token.revoked",
         }
     }
 }

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use control_plane::RawConfig;
 use host_proto::ToServer;
 use host_proto::message::{CertFailed, CertFailure, Facts};
+use opamp_proto::wire::AgentCapabilities as Bit;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use testkit::{Fate, Machine, Opening, SimHost, found, soon};
@@ -16,7 +17,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::hosts::Api;
-use crate::world::{World, settings};
+use crate::offers::Poller;
+use crate::world::{World, settings, uid};
 
 const PATH: &str = "/services/credential-in-path";
 
@@ -207,5 +209,74 @@ async fn a_test_follows_no_redirect_and_the_url_stays_secret() {
     assert_eq!(admin.test_webhook("ops").await.unwrap_err().status(), Some(404));
     receiver.subscribe(&api, "ops", &[]).await;
     assert_eq!(admin.webhook_deliveries("ops").await.unwrap().items, []);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agent_holds() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let (api, operator) = (Api::of(&world).await, crate::fleet::first(&world).await);
+    let receiver = Receiver::start(200).await;
+    receiver.subscribe(&api, "security", &["agent.revoked", "token.revoked"]).await;
+    for name in ["otlp-key", "queue-key"] {
+        operator
+            .done("PUT", &format!("/config-secrets/{name}"), json!({ "content": STANDARD.encode("hunter1") }))
+            .await;
+    }
+    let metrics = json!({ "endpoint": "https://otlp.example/hunter2/v1/metrics", "headers": { "api-key": "${secret:otlp-key}" } });
+    let logs = json!({ "endpoint": "https://open.example/v1/logs" });
+    operator.done("PUT", "/connections/own", json!({ "own_metrics": metrics, "own_logs": logs })).await;
+    let queue =
+        json!({ "endpoint": "queue.example:9093", "other_settings": { "password": "${secret:queue-key}" } });
+    operator.done("PUT", "/connections/other", json!({ "other_connections": { "queue": queue } })).await;
+    let body = "exporters:\n  debug: {}\n  otlphttp: {endpoint: 'https://ci:hunter3@traces.example:4318'}\n  \
+        otlphttp/odd: {endpoint: 'https://hunter4/x@odd.example', headers: {x-team: hunter5}}\n";
+    operator
+        .done(
+            "POST",
+            "/configs",
+            json!({ "name": "edge", "files": [{ "name": "agent.yaml", "body": body }] }),
+        )
+        .await;
+    for (resource, selector) in
+        [("connection/own", ""), ("connection/other", "service.name=agent-2"), ("edge", "")]
+    {
+        let new = json!({ "config": resource, "selector": selector, "batch_percent": 100, "strategy": { "soak_seconds": 0 } });
+        operator.done("POST", "/assignments", new).await;
+    }
+    let bits = [Bit::AcceptsRemoteConfig, Bit::ReportsOwnMetrics, Bit::AcceptsOtherConnectionSettings];
+    for number in [1, 2] {
+        Poller::new(&world, number, "amd64", &bits).poll().await;
+        let has_all = |it: &Value| it["items"].as_array().is_some_and(|it| it.len() == usize::from(number));
+        operator.when("its stored state", "/agents?config_state=offered", has_all).await;
+        operator.when("its profiles", &format!("/agents/{}/assignments", uid(number)), has_all).await;
+    }
+
+    operator
+        .done("POST", "/trust/decisions", json!({ "action": "revoke", "agents": [uid(1).to_string()] }))
+        .await;
+    let event = receiver.event("agent.revoked").await.json();
+    let expected = json!([
+        { "resource": "connection/own", "name": "own_metrics", "host": "otlp.example", "secrets": ["otlp-key"] },
+        { "resource": "edge", "name": "exporters.otlphttp", "host": "traces.example:4318", "secrets": [] },
+        { "resource": "edge", "name": "exporters.otlphttp/odd", "host": null, "secrets": [] },
+    ]);
+    assert_eq!(event["data"], json!({ "agent": uid(1).to_string(), "destinations": expected }));
+    assert!(event["text"].as_str().unwrap().ends_with("otlp.example, traces.example:4318."), "{event}");
+    let audit = operator.done("GET", "/audit?action=agent.revoke", Value::Null).await;
+    assert_eq!(audit["items"][0]["after"]["destinations"], expected);
+
+    operator.done("DELETE", "/tokens/1", Value::Null).await;
+    let mut all = expected.as_array().unwrap().clone();
+    all.insert(0, json!({ "resource": "connection/other", "name": "other_connections.queue", "host": "queue.example:9093",
+        "secrets": ["queue-key"] }));
+    assert_eq!(
+        receiver.event("token.revoked").await.json()["data"],
+        json!({ "token": "1", "destinations": all })
+    );
+    let audit = operator.done("GET", "/audit", Value::Null).await;
+    assert_eq!(audit["items"][0]["after"]["destinations"], json!(all));
+    assert!(!format!("{audit} {:?}", receiver.received()).contains("hunter"));
     world.stop().await;
 }

@@ -16,11 +16,13 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart, label};
 use store::NewCredential;
+use store::webhooks::EventKind;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::context::Context;
 use crate::peers::Notice;
+use crate::revocation::{Finder, announce};
 
 /// A hundred years: "never" by another name, and sums of moments stay in range.
 const MAX_LIFE: u64 = 100 * 366 * 86_400;
@@ -98,7 +100,12 @@ pub(super) async fn revoke(
     caller.require(Role::Operator)?;
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = CredentialId(number);
-    let revoked = context.store.revoke_credential(id, caller.entry("token.revoke", "token")).await?;
+    let destinations =
+        Finder::default().find(&context.store, context.store.revisions_held_with(id).await?).await?;
+    let (text, data) = (format!("Enrolment token {id} was revoked."), json!({ "token": id.to_string() }));
+    let entry =
+        announce(caller.entry("token.revoke", "token"), (EventKind::TokenRevoked, text, data), &destinations);
+    let revoked = context.store.revoke_credential(id, entry).await?;
     if revoked.is_none() {
         return Err(ApiError::not_found(format!("there is no enrolment token {id}")));
     }

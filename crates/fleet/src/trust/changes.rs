@@ -1,7 +1,7 @@
 //! Operators' changes: decisions about agents, the policy and the client CA. Each is committed with its audit entry and
 //! then applied to live sessions.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,12 +14,14 @@ use opamp_server::{Server, Transport};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use store::webhooks::EventKind;
 use store::{AuditEntry, StoreError};
 
 use super::issuer::IssueError;
 use super::sessions::disconnect;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Notice, Uid};
+use crate::revocation::{self, Destination, Finder};
 
 /// Agents per transaction.
 const CHUNK: usize = 500;
@@ -41,8 +43,11 @@ struct Effect {
     refuses_csr: bool,
 }
 
+/// The destinations whose credentials each of the agents that are being revoked holds.
+type Held = HashMap<InstanceUid, BTreeSet<Destination>>;
+
 impl Decision {
-    fn apply(&self, record: &mut Record) -> (Effect, Vec<AuditEntry>) {
+    fn apply(&self, record: &mut Record, held: &Held) -> (Effect, Vec<AuditEntry>) {
         let (mut next, csr) = (record.clone(), csr_fingerprint(record));
         let applies = (self.csr_fingerprint.is_none() || self.csr_fingerprint == csr)
             && next.decide(self.action, &self.entry.actor.name, self.entry.at);
@@ -53,7 +58,13 @@ impl Decision {
         let (before, after) =
             (json!({ "state": record.approval, "csr": csr }), json!({ "state": next.approval }));
         *record = next;
-        (effect, vec![self.entry.about(format!("agent/{}", record.uid)).with(Some(before), Some(after))])
+        let uid = record.uid;
+        let mut entry = self.entry.about(format!("agent/{uid}")).with(Some(before), Some(after));
+        if let Some(destinations) = held.get(&uid) {
+            let (text, data) = (format!("Agent {uid} was revoked."), json!({ "agent": uid.to_string() }));
+            entry = revocation::announce(entry, (EventKind::AgentRevoked, text, data), destinations);
+        }
+        (effect, vec![entry])
     }
 }
 
@@ -68,11 +79,17 @@ pub(super) async fn decide(
     decision: Decision,
 ) -> Result<TrustOutcome, StoreError> {
     let trust = &server.handler().trust;
-    let mut outcome = TrustOutcome::default();
+    let (mut outcome, mut finder) = (TrustOutcome::default(), Finder::default());
     for chunk in uids.chunks(CHUNK) {
+        let mut held = Held::new();
+        for uid in chunk.iter().filter(|_| decision.action == Action::Revoke && !decision.dry_run) {
+            let revisions = trust.store.revisions_held_by(*uid).await?;
+            held.insert(*uid, finder.find(&trust.store, revisions).await?);
+        }
         let _changing = trust.changing.lock().await;
         let each = decision.clone();
-        let mut results = trust.store.update_trust(chunk.to_vec(), move |record| each.apply(record)).await?;
+        let mut results =
+            trust.store.update_trust(chunk.to_vec(), move |record| each.apply(record, &held)).await?;
         outcome.matched += results.len() as u64;
         results.retain(|(_, effect)| effect.applies);
         outcome.changed += results.len() as u64;

@@ -133,6 +133,7 @@ impl Caller {
             object: object.into(),
             before: None,
             after: None,
+            event: None,
         }
     }
 }

@@ -245,6 +245,7 @@ fn entry(address: String) -> AuditEntry {
         object: "host".to_owned(),
         before: None,
         after: None,
+        event: None,
     }
 }
 

@@ -82,6 +82,7 @@ fn logged_in(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
         object: format!("user/{}", user.name),
         before: None,
         after: None,
+        event: None,
     }
 }
 
