@@ -53,7 +53,7 @@ def test_bridge_over_http_keeps_and_restores_its_resources(world: World) -> None
     cluster.set_image("a", "edited")
     expected["a"] = "edited"
     for words in (["assignments", "create", "web", "--all"], ["agents", "override", bridge.uid, "web"]):
-        plan = cli(server, *words, "--revision", "1", "--dry-run").splitlines()
+        plan = [line for line in cli(server, *words, "--revision", "1", "--dry-run").splitlines() if not line.startswith("warning: ")]
         check(plan[0] == "Deletes 1 Kubernetes resource:" and plan[1].endswith("default/c"), f"the plan is {plan}")
     path = assign(server, "web", 1, WITH_ROLLBACK)
     wait_for("the rollback", lambda: server.api("GET", path)["state"] == "rolled back", 120)
@@ -129,6 +129,50 @@ def test_bridge_import_change_roll_out_fail_and_roll_back(world: World) -> None:
     equal(specs(), before, "the resources after the rollback")
     pipelines = server.api("GET", f"/api/v1/agents/{uid}/pipelines")["pipelines"]
     equal([it["name"] for it in pipelines], [f"default/{name}: logs" for name in ("a", "b", "c", "watched")], "the pipelines")
+
+
+@full_only
+@starts_first
+def test_bridge_in_standalone_mode_rolls_out_waits_for_pods_and_rolls_back(world: World) -> None:
+    server, cluster = Muster(world), Cluster(world)
+    cluster.kubectl("create", "configmap", "relay", f"--from-literal=relay.yaml={PLAIN}")
+    cluster.kubectl("create", "deployment", "relay", "--image=collector")
+
+    def ready(pods: int) -> None:
+        status = {"status": {"replicas": 1, "readyReplicas": pods}}
+        cluster.kubectl("patch", "deployment", "relay", "--subresource=status", "--type=merge", "--patch", json.dumps(status))
+
+    def running() -> str:
+        return json.loads(cluster.get("/api/v1/namespaces/default/configmaps/relay"))["data"]["relay.yaml"]
+
+    def until(what: str, holds) -> None:
+        wait_for(what, lambda: holds(one := server.api("GET", path)) or check(False, f"it is {one}"), 120, 0.1)
+
+    ready(1)
+    workload = {"namespace": "default", "type": "collector", "workloadRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "relay"},
+                "config": {"collector": {"kind": "configmap", "name": "relay", "key": "relay.yaml"}}}
+    bridge = Bridge(cluster, server, "ws", {"mode": "standalone", "standalone": {"agents": [workload]}})
+    uid, good = bridge.uid, PLAIN.replace("logs", "traces")
+    wait_for("its configuration", lambda: server.detail(uid)["effective_config"])
+    cli(server, "configs", "import", "web", "--from-agent", uid)
+    equal([(it["name"], it["body"]) for it in server.api("GET", "/api/v1/configs/web")["files"]], [("collector", PLAIN)], "the import")
+    for body in (good, good.replace("exporters: [nop]", "exporters: [undefined]")):
+        server.api("POST", "/api/v1/configs/web/revisions", {"files": [{"name": "any.yaml", "body": body}]})
+
+    path = assign(server, "web", 2, WITH_ROLLBACK)
+    until("the soak", lambda one: one["stage"]["phase"] == "soaking")
+    equal(running(), good, "the ConfigMap")
+    ready(0)
+    until("the wait for pods", lambda one: one["stage"]["phase"] == "applying")
+    ready(1)
+    until("the soak after the restart", lambda one: one["state"] == "rolling" and one["stage"]["phase"] == "soaking")
+    wait_for("no drift", lambda: server.detail(uid)["drift"] == [])
+
+    server.api("POST", f"{path}/revision", {"revision": 3, **WITH_ROLLBACK})
+    until("the rollback", lambda one: one["state"] == "rolled back")
+    equal(running(), good, "the ConfigMap after the rollback")
+    bridge.restart()
+    equal(bridge.uid, uid, "the instance_uid after a restart")
 
 
 @full_only

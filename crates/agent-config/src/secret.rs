@@ -109,7 +109,9 @@ impl Renderer<'_, '_> {
         // The supervisor parses every file as YAML, whatever its content type.
         let parse_as = if format == Format::Other { Format::Yaml } else { format };
         let root = document::read(parse_as, body, 0, &mut Default::default()).ok().and_then(|it| it.root);
-        let is_collector = root.as_deref().is_some_and(has_collector_section);
+        let is_collector = root
+            .as_deref()
+            .is_some_and(|root| has_collector_section(root) || crate::bridge::resource::is_resource(root));
         if format == Format::Other && !is_collector {
             let is_whole = leading_reference(body).is_some_and(|(_, length)| length == body.trim_end().len());
             let encode = |value: &str| (is_whole || !value.contains(['\n', '\r'])).then(|| value.into());

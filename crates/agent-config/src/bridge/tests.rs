@@ -96,3 +96,11 @@ fn a_standalone_workload_gets_exactly_the_file_names_that_it_has() {
     assert!(offer(&[("b", "b: 1"), ("c", "c: 1")], &two).unwrap_err().contains("no file \"c\""));
     assert_eq!(offer(&[("", "{}")], &one), Ok(None));
 }
+
+#[test]
+fn a_secret_in_a_resource_is_not_expanded_by_its_collector() {
+    let body = "kind: OpenTelemetryCollector\nspec: {config: {exporters: {a: {key: '${secret:key}'}}}}\n";
+    let resource = ConfigFiles::try_new([resource::normalize(ConfigFile::new("ns/a", None, body))]).unwrap();
+    let rendered = crate::secret::render(&resource, |_| Some("pa${env:X}")).unwrap();
+    assert!(rendered.as_slice()[0].body.contains("pa$${env:X}"), "{rendered:?}");
+}

@@ -75,6 +75,8 @@ impl Configs {
             placed.say(status, &plan.secrets.scrubber);
         }
         placed.bridge = bridge::is_bridge(&attributes).then(|| placed.bridge.take().unwrap_or_default());
+        let has_pods = placed.bridge.is_some() || bridge::standalone::is_workload(&attributes);
+        placed.pods = has_pods.then(|| placed.pods.take().unwrap_or_default());
         let (uid, approved) = (agent.instance_uid(), agent.data().is_approved());
         let winner = plan.winner(Slot::Config, uid, &attributes).filter(|_| approved);
         let desired = if approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
@@ -175,7 +177,7 @@ impl Configs {
         if status.is_some() && lacks_base && !placed.is_damped {
             self.restack(agent, &plan, placed);
         }
-        if status.is_some() || placed.bridge.is_some() || matches!(placed.desired, Desired::Clear(_)) {
+        if status.is_some() || placed.pods.is_some() || matches!(placed.desired, Desired::Clear(_)) {
             self.offer(agent, &plan, placed, Some(report));
         }
         placed.reports_anew |= runs_offer(agent, report);

@@ -5,6 +5,8 @@
 //! one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state. It keeps
 //! the revision's hash, so a change to the other resources is no reason to offer it again.
 
+mod pods;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,6 +23,8 @@ use super::placed::{Placed, fit_for_people};
 use super::stack::Stack;
 use super::{Configs, Plan};
 use crate::opamp::LiveAgent;
+
+pub(super) use pods::Pods;
 
 const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
 const SAVING: &str = "saving the Bridge's resources for a rollback";
@@ -66,6 +70,15 @@ impl Configs {
     ) {
         let refusal = refusal(agent, plan, placed);
         let wanted = placed.offer.clone().filter(|_| placed.rolled_back.is_none() && refusal.is_none());
+        if let Some(pods) = &mut placed.pods {
+            let is_sent = |offer: &Arc<ConfigOffer>| {
+                agent.read(|session| {
+                    session.config_hash() == Some(&offer.hash()[..])
+                        || session.offered().is_some_and(|(told, _)| told.hash() == offer.hash())
+                })
+            };
+            pods.observe(report, wanted.as_ref().is_some_and(is_sent));
+        }
         let verdict = if !agent.data().is_approved() {
             Ok(None)
         } else if agent.read(|session| session.part(Part::Description).is_none()) {
@@ -75,7 +88,10 @@ impl Configs {
         } else if let (lead, Some(bridge)) = (placed.lead(), &mut placed.bridge) {
             self.for_bridge(agent, plan, bridge, (lead, placed.stack.as_deref(), wanted), report)
         } else {
-            for_others(agent, plan, placed, wanted)
+            for_others(agent, plan, placed, wanted).and_then(|offer| match &mut placed.pods {
+                Some(pods) => pods.fit(agent, offer, report),
+                None => Ok(offer),
+            })
         };
         placed.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
         let offer = verdict.ok().flatten();

@@ -14,7 +14,7 @@ use opamp_proto::server::{ConfigOffer, OfferState, ServerSession};
 use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as WireStatus};
 use store::Rejection;
 
-use super::guard::{Bridge, Withheld};
+use super::guard::{Bridge, Pods, Withheld};
 use super::offers::Tracked;
 use super::plan::Plan;
 use super::stack::{Outcome, Stack, Subject};
@@ -41,6 +41,8 @@ pub(crate) struct Placed {
     pub(super) was_offered: bool,
     /// Set if it is a Kubernetes OpAMP Bridge.
     pub(super) bridge: Option<Box<Bridge>>,
+    /// Set for a Bridge in either mode.
+    pub(super) pods: Option<Box<Pods>>,
     /// Whether its supervisor reports that it runs nothing.
     pub(super) is_idle: bool,
     /// How far it is.
@@ -78,6 +80,7 @@ impl Placed {
             withheld: None,
             was_offered: false,
             bridge: None,
+            pods: None,
             is_idle: false,
             place: Place::UNMANAGED,
             drifted: false,
@@ -213,8 +216,15 @@ impl Placed {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
             // No answer can come, so no rollout waits for one.
             Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => Standing::Applied,
-            _ => standing(offer.hash(), &self.held(session)),
+            _ => match standing(offer.hash(), &self.held(session)) {
+                Standing::Applied if self.unready_pods().is_some() => Standing::Applying,
+                standing => standing,
+            },
         })
+    }
+
+    fn unready_pods(&self) -> Option<String> {
+        self.pods.as_ref()?.waiting().filter(|_| self.lead().revision().is_some())
     }
 
     fn held(&self, session: &ServerSession) -> Held<'_> {
@@ -322,6 +332,7 @@ impl Placed {
                 "its attributes are changing too often; it keeps its current configuration for a minute"
                     .to_owned()
             }
+            (ConfigState::InSync, _) => self.unready_pods().unwrap_or_default(),
             _ => String::new(),
         }
     }

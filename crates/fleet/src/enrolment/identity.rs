@@ -41,7 +41,8 @@ impl Cluster {
     fn is_run_by(&self, agent: &AgentDetail, is_named: bool) -> bool {
         let Some(old) = Self::of(|part| agent.parts.get(part).map(|bytes| &bytes[..])) else { return false };
         // A Bridge that still seems to be there may be a second one, which manages other resources.
-        let is_other = agent.summary.state != ConnectionState::Disconnected && old.listed != self.listed;
+        let is_other =
+            agent.summary.state != ConnectionState::Disconnected && !old.listed.is_subset(&self.listed);
         !is_other
             && old.attributes.text("service.namespace") == self.attributes.text("service.namespace")
             && (!old.uids.is_disjoint(&self.uids) || (is_named && old.uids.is_empty()))

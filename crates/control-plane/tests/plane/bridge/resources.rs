@@ -121,12 +121,13 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
     crate::configs::assign(&operator, json!({})).await;
     until_config(&operator, &mut bridge, "in sync", "").await;
 
+    bridge.cluster.insert("ns/watched".into(), resource(REPORTING, "new"));
     bridge.restart();
     let agent = until(&operator, &mut bridge, &path, |agent| agent["host"] == "bridge-3").await;
-    assert_eq!(json!([agent["labels"], agent["config"]["pinned"]]), json!([{ "env": "prod" }, true]));
+    assert_eq!(json!([agent["labels"], agent["config"]["override"]]), json!([{ "env": "prod" }, true]));
     until_config(&operator, &mut bridge, "in sync", "").await;
     assert_eq!(bridge.path(), path);
-    assert_eq!(bridge.images(), "ns/a=pinned ns/b=original ns/c=original");
+    assert_eq!(bridge.images(), "ns/a=pinned ns/b=original ns/c=original ns/watched=new");
 
     // Another cluster has the same token, cluster name and resource names.
     let mut other = Bridge::new(&world, &THREE);
@@ -149,4 +150,19 @@ async fn a_bridge_without_resources_is_known_by_the_only_cluster_name_of_its_tok
         paths.push(bridge.path());
     }
     assert_eq!(paths.iter().map(|path| *path == paths[0]).collect::<Vec<_>>(), [true, true, false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollout_waits_for_the_pods_that_a_change_replaces() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let phase = |name: &'static str| move |one: &Value| one["stage"]["phase"] == name;
+    crate::configs::assign(&operator, super::with_rollback(1)).await;
+    until(&operator, &mut bridge, super::ASSIGNMENT, phase("soaking")).await;
+    bridge.unready = Some("ns/a");
+    until_config(&operator, &mut bridge, "in sync", "not all pods of ns/a are ready").await;
+    until(&operator, &mut bridge, super::ASSIGNMENT, phase("applying")).await;
+    bridge.unready = None;
+    let one = until(&operator, &mut bridge, super::ASSIGNMENT, phase("soaking")).await;
+    assert_eq!(one["state"], "rolling");
 }

@@ -41,6 +41,8 @@ pub(super) struct Bridge {
     /// Its attribute `k8s.cluster.name`.
     pub(super) name: Option<&'static str>,
     pub(super) starts: u32,
+    /// A resource whose pods are not running.
+    pub(super) unready: Option<&'static str>,
     renamed: Option<InstanceUid>,
     sequence_num: u64,
     known: BTreeSet<String>,
@@ -70,6 +72,7 @@ impl Bridge {
             id: None,
             name: None,
             starts: 0,
+            unready: None,
             renamed: None,
             sequence_num: 0,
             known: BTreeSet::new(),
@@ -106,8 +109,10 @@ impl Bridge {
 
     /// Its next message.
     pub(super) fn report(&mut self) -> AgentToServer {
-        let component =
-            |name: &String| (name.clone(), wire::ComponentHealth { healthy: true, ..Default::default() });
+        let component = |name: &String| {
+            let healthy = self.unready != Some(name.as_str());
+            (name.clone(), wire::ComponentHealth { healthy, ..Default::default() })
+        };
         let component_health_map = self.cluster.keys().map(component).collect();
         let file = |(name, resource): (&String, &Value)| {
             let mut resource = resource.clone();
