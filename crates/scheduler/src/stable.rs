@@ -25,7 +25,8 @@ fn is_translated(release: &Release, network: &str) -> bool {
     let attachments = &release.spec.container.networks;
     !release.spec.placement.direct_addresses
         && !release.spec.one_shot
-        && attachments.iter().any(|it| it.network == network && it.ipv4_address.is_none())
+        && release.spec.shared.networks.iter().any(|it| it.name == network)
+        && !attachments.iter().any(|it| it.network == network && it.ipv4_address.is_some())
 }
 
 /// The service and slot of each replica that needs a stable address on a network.

@@ -22,6 +22,7 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (18, include_str!("../fixtures/schema-18.sql")),
     (19, include_str!("../fixtures/schema-19.sql")),
     (22, include_str!("../fixtures/schema-22.sql")),
+    (24, include_str!("../fixtures/schema-24.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {
