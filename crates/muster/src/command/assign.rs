@@ -44,8 +44,11 @@ async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<ImpactPrevi
 
 /// Shows the plan, with `head` between what it destroys and whom it reaches, and asks.
 fn agree(consent: Consent, format: Format, preview: &ImpactPreview, head: &str) -> Result<bool, Failure> {
-    let plan = lead(&preview.impact, consent, &format!("{head}\n{}", plan(&preview.checked)));
-    agree_as(consent, format, preview, &plan)
+    let gates = rollout::stages::gates(preview.gates.as_ref(), "can validate it first");
+    let plan = lead(&preview.impact, consent, &format!("{head}\n{}{gates}", plan(&preview.checked)));
+    let agreed = agree_as(consent, format, preview, &plan)?;
+    preview.gates.iter().for_each(rollout::stages::warn_of_blind_gates);
+    Ok(agreed)
 }
 
 /// The versions of a package, newest first; empty for any other resource.
