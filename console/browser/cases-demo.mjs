@@ -42,6 +42,7 @@ async function newcomer(page, server) {
   await arrive(page, server);
   await toDemoAgent(page);
   await page.getByText('No configuration assigned.').waitFor();
+  await page.getByRole('link', { name: 'Effective configuration' }).click();
   await page.getByText('collection_interval: 10s').waitFor();
 
   await page.getByRole('link', { name: 'Configurations', exact: true }).click();

@@ -60,7 +60,30 @@ async function graphs(page, server) {
   await look(page, 'the changes in a graph');
 }
 
+async function layer(page, server) {
+  const body = 'exporters:\n  otlphttp/backend:\n    endpoint: https://${var:region}.example.net\n';
+  await server.api('POST', '/configs', { name: 'regional', files: [{ name: 'collector.yaml', body }] });
+  await signInTo(page, server, '/new-assignment?config=regional&selector=region%3Deu&batch=100');
+  await page.getByLabel('Add as a layer').check();
+  await page.getByText('1 conflict between layers').waitFor();
+  await press(page, 'Assign to 1 agent');
+  await summary(page, '1 of 1 agent applied.');
+  await page.getByText('Health gate: covers 1 of 1 agent').waitFor();
+  const assignment = new URL(page.url()).pathname;
+  await open(page, `/agents/${uidOf(1)}`);
+  await page.getByRole('link', { name: 'Offered configuration' }).click();
+  await page.getByText(/Layer regional revision 1/).waitFor();
+  await page.getByText('region (label)').waitFor();
+  await page.getByRole('region', { name: 'Offered files' }).getByText('https://eu.example.net').waitFor();
+  await look(page, 'an offered configuration with a layer');
+  await open(page, assignment);
+  await press(page, 'Delete');
+  await confirm(page, 'Clear layer on 1 agent');
+  await server.waitFor(`/agents/${uidOf(1)}/config/rendered`, ({ parts }) => parts.every((part) => !part.layer || part.revision === null));
+}
+
 export const rolloutCases = [
+  ['a layer is previewed with its conflicts, shown on the agent with its variables, and cleared', layer],
   ['staged: a failure during the soak rolls the first stage back, because rollback is preselected', lateFailure, { workers: 20 }],
   ['staged: growing stages are previewed, and wait for approval', approval, { workers: 20, refusals: [422] }],
   ["staged: the pipeline graph shows an agent's health and a revision's changes", graphs],

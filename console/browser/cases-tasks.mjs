@@ -40,8 +40,6 @@ async function firstCollector(page, server, endpoint, connect) {
   await press(page, 'Assign to 1 agent');
   await follow(page, 'Continue the Collector setup');
 
-  await press(page, 'Show throughput');
-  await confirm(page, 'Assign and restart');
   await report?.();
   await page.getByText('Data is flowing.').waitFor();
   await page.getByText(/[1-9][\d.K]* points\/s/).nth(1).waitFor();
@@ -53,7 +51,10 @@ async function firstCollector(page, server, endpoint, connect) {
 async function withSimulatedCollector(page, server) {
   await firstCollector(page, server, 'https://otlp.example.net', async (_, token) => {
     await server.addAgent({ n: 1, name: 'otelcol-contrib', token, capabilities: ALL_CAPABILITIES });
+    // Unlike Muster's supervisor, this agent must be told where to send its metrics.
     return async () => {
+      await press(page, 'Show throughput');
+      await confirm(page, 'Assign and restart');
       await page.getByText("Waiting for the Collector's metrics.").waitFor();
       await fillRates(page);
     };
@@ -68,6 +69,15 @@ async function withRealCollector(page, server) {
   try {
     await firstCollector(page, server, backend.url, async (settings, token) => void (stop = await startCollector(settings, token)));
     assert.deepEqual(backend.requests[0], { path: '/v1/metrics', authorization: 'Bearer opensesame' });
+
+    await sidebar(page, 'Configurations');
+    await follow(page, 'host-metrics');
+    await press(page, 'Edit');
+    await press(page, 'Validate on an agent');
+    await page.getByText('accepts this configuration.').waitFor();
+    await write(page, 'exporters:\n  debug:\n    intervall: 1s\nreceivers:\n  nop:\nservice:\n  pipelines:\n    metrics: {receivers: [nop], exporters: [debug]}\n');
+    await press(page, 'Validate on an agent');
+    await page.getByRole('list', { name: 'Problems' }).getByText('collector.yaml:3:5 the agent does not know the key "intervall"').waitFor();
   } finally {
     await stop?.();
     backend.close();
@@ -118,7 +128,7 @@ async function certificate(page, server) {
 async function allIsWell(page, server) {
   await signInTo(page, server, '/');
   const list = panel(page, 'Needs attention');
-  for (const name of ['Host eu-2 has 3 problems', 'Host edge-7 is offline', '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
+  for (const name of [/^Host eu-2 has \d problems/, 'Host edge-7 is offline', '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
   await list.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
   onNthOffer(server.workers, 1, { error: 'cannot bind' });
   await server.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 50, strategy: { soak_seconds: 0, on_failure: 'rollback' } });

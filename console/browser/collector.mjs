@@ -19,7 +19,7 @@ export const validate = (text) => promisify(execFile)(COLLECTOR, ['validate', '-
 export async function startCollector(text, token) {
   const directory = await mkdtemp(join(tmpdir(), 'muster-collector-'));
   const settings = parse(text);
-  Object.assign(settings.agent, { executable: COLLECTOR, own_metrics_interval: '1s', config_apply_timeout: '1s' });
+  Object.assign(settings.agent, { executable: COLLECTOR, config_apply_timeout: '1s' });
   settings.storage.directory = join(directory, 'storage');
   await writeFile(join(directory, 'supervisor.yaml'), stringify(settings));
   const child = spawn(BINARY, ['supervisor', '--config', join(directory, 'supervisor.yaml'), '--user', String(process.getuid())], { env: { OPAMP_TOKEN: token }, stdio: 'ignore' });

@@ -22,6 +22,8 @@
   import StatusMark from './StatusMark.svelte';
 
   const { dismissible = false }: { dismissible?: boolean } = $props();
+  /** With this capability, Muster's supervisor sends its Collector's metrics unasked. */
+  const RELAY = 'io.muster.supervisor.metrics';
   const opened = clock.now;
 
   async function followed(): Promise<AgentSummary | undefined> {
@@ -40,8 +42,8 @@
   const watched = new Watched(async () => {
     const agent = await followed();
     if (!agent) return null;
-    const [graph, { items }] = await Promise.all([api.get<Graph>(`/agents/${agent.instance_uid}/pipelines`), assignments.ofAgent(agent.instance_uid)]);
-    return { agent, graph, telemetry: items.find(({ kind }) => kind === 'telemetry') };
+    const [graph, { items }, { custom_capabilities }] = await Promise.all([api.get<Graph>(`/agents/${agent.instance_uid}/pipelines`), assignments.ofAgent(agent.instance_uid), api.agent(agent.instance_uid)]);
+    return { agent, graph, relays: custom_capabilities.includes(RELAY), telemetry: items.find(({ kind }) => kind === 'telemetry') };
   }, { gapMs: 1000, repeatMs: 3000 });
   $effect(() => watched.follow('agents', 'assignments'));
 
@@ -90,9 +92,10 @@
       {@render step(3, 'See throughput', flowing)}
       <div>
         {#if watched.value && configured}
-          {@const { graph, telemetry } = watched.value}
+          {@const { graph, relays, telemetry } = watched.value}
           {#if flowing}<p role="status">Data is flowing.</p>
-          {:else if graph.metrics_at}<p role="status">The Collector reports its metrics, but has exported nothing yet.</p>
+          {:else if graph.metrics_at}<p role="status">The Collector exported nothing in its latest reporting interval.</p>
+          {:else if relays}<p role="status">Waiting for the Collector's metrics.</p>
           {:else if telemetry}
             <p role="status">Waiting for the Collector's metrics. <a href={assignmentHref(telemetry.assignment)}>{telemetry.config}</a> must send them to this server.</p>
             {#if telemetry.reason}<p class="muted"><bdi>{oneLine(telemetry.reason, 400)}</bdi></p>{/if}

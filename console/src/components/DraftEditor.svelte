@@ -5,7 +5,8 @@
   import { draftPipelines, isYaml } from '../lib/draft-yaml';
   import type { Pipeline } from '../lib/pipelines';
   import { count } from '../lib/text';
-  import type { Vocabulary } from '../lib/vocabulary';
+  import { locate, type Vocabulary } from '../lib/vocabulary';
+  import AgentValidation from './AgentValidation.svelte';
   import CodeEditor from './CodeEditor.svelte';
   import FileTabs from './FileTabs.svelte';
   import PipelineGraph from './PipelineGraph.svelte';
@@ -16,16 +17,20 @@
     files: DraftFile[];
     check: DraftCheck;
     vocabulary: Vocabulary | null;
+    /** The agents that the draft is meant for, if that is known. */
+    selector: string;
     onchange: (files: DraftFile[]) => void;
   }
-  const { files, check, vocabulary, onchange }: Props = $props();
+  const { files, check, vocabulary, selector, onchange }: Props = $props();
   let chosen = $state(0);
   const open = $derived(Math.min(chosen, files.length - 1));
   const file = $derived(files[open] ?? { name: '', body: '' });
   let editor: CodeEditor;
   let pipelines = $state.raw<Pipeline[]>([]);
   let hints = $state.raw<Problem[]>([]);
-  const problems = $derived([...check.problems, ...hints]);
+  let rejected = $state.raw<{ files: DraftFile[]; problems: Problem[] } | null>(null);
+  const ofAgent = $derived(rejected?.files === files ? rejected.problems : []);
+  const problems = $derived([...check.problems, ...ofAgent, ...hints.filter((hint) => !ofAgent.some(({ file, line }) => file === hint.file && line === hint.line))]);
 
   // Parsing waits for a pause in typing, and the graph keeps its last valid state.
   $effect(() => {
@@ -59,9 +64,10 @@
     {#if check.state === 'checked'}
       <p class="muted small">
         Checked: syntax, and references to components and secrets{vocabulary?.builds ? `; component types, against ${count(vocabulary.builds, 'connected Collector')}` : ''}.
-        Not checked: {vocabulary?.builds ? '' : 'component types, '}settings and their values. Only the agent can validate those.
+        Not checked: {vocabulary?.builds ? '' : 'component types, '}settings and their values. Only an agent can validate those.
       </p>
     {/if}
+    {#if check.state !== 'empty'}<AgentValidation {files} {selector} onverdict={(asked, error) => (rejected = { files: asked, problems: locate(error, asked) })} />{/if}
   </div>
   {#if pipelines.length > 0}<div><Section title="Pipelines"><PipelineGraph {pipelines} /></Section></div>{/if}
 </div>

@@ -13,9 +13,9 @@
   /** Two for a glance; its page has all. */
   const MOST = 2;
   const COLUMNS = [
-    { id: 'state', head: 'State', least: 92 }, { id: 'name', head: 'Host', least: 120 }, { id: 'wrong', head: 'Problems', least: 240, fold: 1, label: '' },
+    { id: 'state', head: 'State', least: 92 }, { id: 'name', head: 'Host', least: 120 }, { id: 'wrong', head: 'Problems', least: 200, fold: 1, label: '' },
     { id: 'replicas', head: 'Replicas', least: 72 }, { id: 'cpu', head: 'CPU', least: 96, fold: 3 }, { id: 'memory', head: 'Memory', least: 112, fold: 4 },
-    { id: 'disk', head: 'Disk', least: 112, fold: 5 }, { id: 'engine', head: 'Engine', least: 72, fold: 6 }, { id: 'agent', head: 'Agent', least: 72, fold: 7 }, { id: 'heard', head: 'Last seen', least: 76, fold: 2 },
+    { id: 'disk', head: 'Disk', least: 112, fold: 5 }, { id: 'engine', head: 'Engine', least: 64, fold: 6 }, { id: 'agent', head: 'Agent', least: 64, fold: 7 }, { id: 'heard', head: 'Last seen', least: 76, fold: 2 },
   ];
   /** In the second line only what is known. */
   const has = (id: string, host: Host): boolean => id !== 'wrong' || host.problems.length > 0;
@@ -50,8 +50,8 @@
 <style>
   .word, .problem { display: block; }
   .hosts :global(th.state) { width: 104px; }
-  .hosts :global(th.wrong) { width: 24%; }
-  .hosts :global(td.replicas) { white-space: nowrap; }
+  .hosts :global(th.wrong) { width: 21%; }
+  .hosts :global(:is(td.replicas, td.engine, td.agent)) { white-space: nowrap; }
   .hosts :global(th.heard) { width: 88px; }
   .label { display: inline-block; margin-left: var(--u1); padding: 0 5px; border: 1px solid var(--line); border-radius: 3px; background: var(--bg-sunk); font-size: var(--size-small); line-height: 18px; }
   @media (max-width: 640px) {

@@ -27,3 +27,8 @@
     </Notice>
   {/if}
 {/each}
+{#if impact?.conflicts?.length}
+  <Notice tone="warn" title="{count(impact.conflicts.length, 'conflict')} between layers">
+    <ul>{#each impact.conflicts as { detail, agents }, at (at)}<li><bdi>{oneLine(detail, 400)}</bdi> on {count(agents, 'agent')}</li>{/each}</ul>
+  </Notice>
+{/if}

@@ -47,6 +47,7 @@
   const p = $derived(assignment.progress);
   const others = $derived(revisions.filter((one) => one.number !== assignment.revision));
   const id = $derived(shellQuote(assignment.id));
+  const qualified = $derived(assignment.layer ? `layer/${assignment.config}` : assignment.config);
   const named = (number: number): string => revisionName(revisions, number);
   /** What deleting with `clear` does. Other connection settings cannot be withdrawn. */
   const CLEARS: Record<string, string> = {
@@ -54,14 +55,14 @@
     package: 'agents uninstall the package.',
     telemetry: 'agents stop sending their own telemetry.',
   };
-  const clears = $derived(CLEARS[assignment.kind ?? 'config']);
-  const noun = $derived(kindOf(assignment.config).toLowerCase());
+  const clears = $derived(assignment.layer ? 'the layer is taken off its agents at once.' : CLEARS[assignment.kind ?? 'config']);
+  const noun = $derived(assignment.layer ? 'layer' : kindOf(assignment.config).toLowerCase());
   const messageOf = (number: number): string => oneLine(revisions.find((one) => one.number === number)?.message ?? '', 60);
 
   function ask(question: Question, revision: number | null = null): void {
     to = revision ?? others[0]?.number ?? assignment.revision;
     percent = question === 'back' ? 100 : assignment.batch_percent;
-    clear = false;
+    clear = assignment.layer === true;
     change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
     form = formOf({ ...(question === 'roll' && PRESELECTED), ...assignment.strategy });
     asking = question;
@@ -95,7 +96,7 @@
   const preview = $derived.by(() => {
     if (asking !== 'roll' && asking !== 'back') return null;
     const revision = to;
-    return untrack(() => assignments.preview({ ...assignment, revision }, assignment.id));
+    return untrack(() => assignments.preview({ ...assignment, config: qualified, revision }, assignment.id));
   });
   const cleared = $derived(asking === 'delete' && clear ? untrack(() => assignments.previewClear(assignment.id)) : undefined);
   const close = (): void => void (asking = null);
@@ -108,7 +109,7 @@
     {#if awaited}<button type="button" class="button primary" onclick={() => ask('approve')}>Approve next stage</button>{/if}
     {#if assignment.state === 'rolling'}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
     {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
-    {#if assignment.state === 'rolled back' && noun === 'configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
+    {#if assignment.state === 'rolled back' && kindOf(assignment.config) === 'Configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
       {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>Roll back to {named(former)}</button>{/if}
@@ -159,13 +160,13 @@
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
     <StrategyFields bind:form />
-    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match keep their {noun} unless another assignment applies. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
+    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match {assignment.layer ? 'lose the layer at once, unless it is all that they run' : `keep their ${noun} unless another assignment applies`}. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, layer: String(assignment.layer === true), selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
   <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
     {#await cleared then impact}<Impact {impact} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
-    <label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>
+    {#if !assignment.layer}<label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>{/if}
     {#if clears}<label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}
   </ConfirmDialog>
 {/if}

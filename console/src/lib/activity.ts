@@ -24,6 +24,7 @@ const pairs = (labels: unknown): string => Object.entries(fieldsOf(labels)).map(
 function objectOf({ object, action }: AuditItem, fields: Fields, names: Names): string {
   const [kind = '', id = ''] = object.split('/');
   if (action.startsWith('session.')) return '';
+  if (action === 'config.validate') return 'an agent';
   if (kind === 'agents' && Array.isArray(fields.agents)) return count(fields.agents.length, 'agent');
   if (kind === 'deployment' && fields.project) return `${objectWords(object)} of ${fields.project}`;
   if (kind === 'assignment') return [objectWords(object), fields.config ?? names[object]].filter(Boolean).join(' of ');

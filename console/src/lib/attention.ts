@@ -1,7 +1,7 @@
 // The overview's "Needs attention" list: everything that a person should look at, from both products, the worst first.
 import { api, type AgentPage, type Assignment, type Overview } from './api';
 import { assignments } from './assignments';
-import { isCritical } from './host-words';
+import { isCritical, problemsOf } from './host-words';
 import { hosts, type Host } from './hosts';
 import { ingress, routeName, type Domain } from './ingress';
 import { pausedAt, revisionLabel } from './rollout-words';
@@ -90,8 +90,8 @@ function ofHosting({ hosts: all, services: running, deployments, domains, jobs, 
   const latest = deployments?.filter((one) => one === deployments.find(({ project }) => project === one.project)) ?? [];
   return [
     ...(all ?? []).filter((host) => host.problems.length > 0).map((host): Concern => ({
-      tone: isCritical(host) ? 'bad' : 'warn', title: `Host ${host.name} ${host.state === 'offline' ? 'is offline' : `has ${count(host.problems.length, 'problem')}`}`,
-      href: hostHref(host), detail: host.problems.join('; '), at: host.state === 'offline' ? host.since : null,
+      tone: isCritical(host) ? 'bad' : 'warn', title: `Host ${host.name} ${host.state === 'offline' ? 'is offline' : `has ${count(problemsOf(host).length, 'problem')}`}`,
+      href: hostHref(host), detail: problemsOf(host).join('; '), at: host.state === 'offline' ? host.since : null,
     })),
     ...(running ?? []).filter((one) => !isAsMeant(one) && one.state !== 'updating').map((one): Concern => ({
       tone: one.state === 'failed' ? 'bad' : 'warn', title: `${fullName(one)} ${stateWords(one)}`, href: serviceHref(one.project, one.name),

@@ -30,6 +30,8 @@ export const configs = {
     (await api.write<Diff>('POST', '/configs/diff', { from: { files: plain(from) }, to: { files: plain(to) } })).value,
   check: async (files: DraftFile[]): Promise<Schema['Check']> =>
     (await api.write<Schema['Check']>('POST', '/configs/check', { files: plain(files) })).value,
+  validateOn: async (selector: string, files: DraftFile[]): Promise<Schema['Validation']> =>
+    (await api.write<Schema['Validation']>('POST', '/agents/validate-config', { selector, files: plain(files) })).value,
   create: (name: string, description: string, message: string, files: DraftFile[]): Promise<Tagged<ConfigDetail>> =>
     api.write('POST', '/configs', { name, description, message, files: plain(files) }),
   revise: (name: string, message: string, files: DraftFile[], basedOn: number): Promise<Tagged<Revision>> =>

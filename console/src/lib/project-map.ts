@@ -1,6 +1,6 @@
 // The nodes and edges of a project's map.
 import type { FlowEdge, FlowNode } from './graph-layout';
-import { hostMark } from './host-words';
+import { hostMark, problemsOf } from './host-words';
 import type { Host } from './hosts';
 import { routeName, type Domain } from './ingress';
 import { hostHref, serviceHref } from './router.svelte';
@@ -27,7 +27,7 @@ export function mapOf({ name: project, services, volumes }: Project, domains: Do
   }
   function addHost(name: string): string {
     const host = hosts.find((one) => one.name === name);
-    const detail = host?.state === 'online' && host.problems.length > 0 ? count(host.problems.length, 'problem') : undefined;
+    const detail = host?.state === 'online' && host.problems.length > 0 ? count(problemsOf(host).length, 'problem') : undefined;
     return add({ kind: 'host', name, href: hostHref(host ?? { name }), state: host && { kind: 'host', word: host.state, as: hostMark(host, host.state) }, detail });
   }
   for (const service of services) {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { draftPipelines } from './draft-yaml';
 import { STARTERS, starterText } from './starters';
-import { Vocabulary } from './vocabulary';
+import { locate, Vocabulary } from './vocabulary';
 
 const tree = { receivers: { components: { host_metrics: {}, otlp: {} } }, exporters: { components: { otlp_grpc: {} } } };
 const fleet = new Vocabulary([{ components: { hash: '', tree }, effective_config: null }]);
@@ -22,4 +22,10 @@ test("a starter uses the fleet's names, and quotes what the user entered", () =>
   const body = starterText(STARTERS[0]!, '', { kind: 'otlp', endpoint: 'https://a.example #1', header: 'api-key', secret: 'KEY' }, (kind, name) => fleet.find(kind, name) ?? name);
   expect(body).toContain('endpoint: "https://a.example #1"\n    headers:\n      api-key: ${secret:KEY}');
   expect(draftPipelines([{ name: '', body }])).toMatchObject([{ name: 'metrics', receivers: [{ id: 'host_metrics' }], exporters: [{ id: 'otlp_grpc' }] }]);
+});
+
+test("a Collector's error is placed at the key in the component that it names", () => {
+  const body = 'exporters:\n  otlp:\n    endpoint: a\n  debug:\n    endpoint: b\n';
+  const error = `'exporters' error reading configuration for "debug": decoding failed due to the following error(s):\n\n'' has invalid keys: endpoint`;
+  expect(locate(error, [{ name: 'a.yaml', body }])).toMatchObject([{ file: 'a.yaml', line: 5, message: 'the agent does not know the key "endpoint"' }]);
 });

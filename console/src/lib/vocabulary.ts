@@ -96,6 +96,19 @@ export class Vocabulary {
   }
 }
 
+/** A Collector's validation error as problems at the keys that it names. It gives no line numbers. */
+export function locate(error: string, files: DraftFile[]): Problem[] {
+  const keys = files.flatMap(({ name, body }) => keysOf(body).map((found) => ({ ...found, file: name })));
+  const invalid = [...error.matchAll(/has invalid keys: (\w+(?:, \w+)*)/g)].flatMap(([, names = '']) => names.split(', ')).map((key) => [key, `the agent does not know the key "${key}"`]);
+  const unknown = [...error.matchAll(/unknown type: "([^"]+)" for id: "([^"]+)"/g)].map(([, type, id]) => [id, `the agent has no component of the type "${type}"`]);
+  return [...invalid, ...unknown].flatMap(([name, message = '']): Problem[] => {
+    const named = keys.filter(({ key }) => key === name);
+    // The same key can be valid in another component.
+    const found = named.find(({ path }) => error.includes(`"${path[1]}"`)) ?? named[0];
+    return found ? [{ file: found.file, line: found.line, column: found.col, severity: 'warning', message }] : [];
+  });
+}
+
 /** Samples one connected agent of each name and version. What cannot be read is left out: the editor says how many were sampled. */
 export async function readVocabulary(): Promise<Vocabulary> {
   const agents = await api.agents('state=connected&sort=-connected_since&limit=200').then(({ items }) => items, () => []);

@@ -8,6 +8,7 @@
   import Notice from '../components/Notice.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import Pipelines from '../components/Pipelines.svelte';
+  import RenderedConfig from '../components/RenderedConfig.svelte';
   import RestartAgent from '../components/RestartAgent.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import { api, ApiError, type AgentDetail } from '../lib/api';
@@ -21,7 +22,7 @@
   import { oneLine } from '../lib/text';
 
   const { uid }: { uid: string } = $props();
-  const TABS = { '': 'Status', effective: 'Effective configuration', details: 'Details', messages: 'Messages' };
+  const TABS = { '': 'Status', offered: 'Offered configuration', effective: 'Effective configuration', details: 'Details', messages: 'Messages' };
   const tab = $derived(Object.keys(TABS).find((id) => id === new URLSearchParams(router.search).get('tab')) ?? '');
   let agent = $state.raw<AgentDetail | null>(null);
   let error = $state.raw<ApiError | null>(null);
@@ -85,7 +86,7 @@
     </header>
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
-    <AgentReport {agent} {tab} ondone={() => paced.soon()} />
+    {#if tab === 'offered'}<RenderedConfig {uid} />{:else}<AgentReport {agent} {tab} ondone={() => paced.soon()} />{/if}
     {#if tab === ''}<ForgetAgent {agent} />{/if}
     <AsCommand command="muster agents show {shellQuote(uid)}" call={curl(window.location.origin, `${api.base}/agents/${encodeURIComponent(uid)}`)} more={[{ name: 'timeline', text: `muster agents timeline ${shellQuote(uid)}` }, { name: 'messages', text: `muster agents messages ${shellQuote(uid)}` }, { name: 'label', text: `muster agents label ${shellQuote(uid)} env=prod` }]} />
   {:else if !error}

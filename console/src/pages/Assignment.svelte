@@ -5,6 +5,7 @@
   import AuditList from '../components/AuditList.svelte';
   import FailureGroups from '../components/FailureGroups.svelte';
   import Fault from '../components/Fault.svelte';
+  import GateCoverage from '../components/GateCoverage.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -50,7 +51,7 @@
   const readAt = $derived(one ? Date.now() + api.skew : 0);
   const former = $derived(one && seen ? formerOf(one, seen.rolls?.items ?? []) : null);
   const facts = $derived<Fact[]>(one ? [
-    { name: kindOf(one.config), value: what },
+    { name: one.layer ? 'Layer' : kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
     ...(one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
@@ -105,7 +106,7 @@
       <div class="two">
         <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} moving={one.state === 'rolling' || one.state === 'paused'} {state} onstate={show} /></Section></div>
         <div>
-          <Section title="Details"><KeyValues {facts} /></Section>
+          <Section title="Details"><KeyValues {facts} /><GateCoverage gates={one.gates} /></Section>
           {#if seen.trail}<Section title="History">{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">No activity yet</p>{/if}</Section>{/if}
         </div>
       </div>

@@ -31,6 +31,9 @@
   // on_failure is always stored, so that later rollouts do not preselect rollback over a chosen pause.
   const strategy = $derived<Strategy>(formProblem(form) ? {} : { ...strategyOf(form), on_failure: form.on_failure as Strategy['on_failure'] });
   const staged = $derived(Boolean(strategy.stages?.length || strategy.canary));
+  let layer = $state(asked.get('layer') === 'true');
+  /** The plan as the API takes it, which names a layer "layer/NAME". */
+  const sent = $derived({ ...plan, config: layer && plan.config ? `layer/${plan.config}` : plan.config, strategy });
   let known = $state.raw<Assignment[]>([]);
   let names = $state.raw<string[]>([]);
   let revisions = $state.raw<RevisionChoice[]>([]);
@@ -42,7 +45,7 @@
   let busy = $state(false);
   let turn = 0;
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const wanted = $derived(JSON.stringify([plan.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent]));
+  const wanted = $derived(JSON.stringify([sent.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent]));
   const kind = $derived(kindOf(plan.config));
   const fresh = $derived(preview !== null && previewed === wanted);
   const selectorFault = $derived(fault?.field === 'selector' ? fault : null);
@@ -69,7 +72,7 @@
     clearTimeout(timer);
     timer = setTimeout(() => void look(question), 300);
     // The address holds the plan, so that a reload or a link gives it again.
-    const kept = new URLSearchParams(Object.entries({ config: plan.config, revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, PRESELECTED) }).filter(([, value]) => value));
+    const kept = new URLSearchParams(Object.entries({ config: plan.config, layer: layer ? 'true' : '', revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, PRESELECTED) }).filter(([, value]) => value));
     untrack(() => router.go(`/new-assignment${kept.size ? `?${kept}` : ''}`, true));
   });
   $effect(() => {
@@ -87,7 +90,7 @@
     if (!plan.config) return;
     const mine = ++turn;
     try {
-      const answer = await assignments.preview({ ...plan, strategy });
+      const answer = await assignments.preview(sent);
       if (mine !== turn) return;
       [preview, previewed, fault] = [answer, question, null];
     } catch (cause) {
@@ -100,7 +103,7 @@
     busy = true;
     error = null;
     try {
-      const { value } = await assignments.create({ ...plan, strategy });
+      const { value } = await assignments.create(sent);
       router.go(assignmentHref(value.id));
     } catch (cause) {
       error = asApiError(cause);
@@ -108,7 +111,7 @@
     busy = false;
   }
 
-  const taken = $derived(preview ? takenOver(preview, known) : []);
+  const taken = $derived(preview && !layer ? takenOver(preview, known) : []);
   const reach = $derived(preview && fresh ? preview.changes : null);
   const label = $derived(reach === null ? 'Assign' : reach === 0 ? 'Assign (no agents affected)' : `Assign to ${count(reach, 'agent')}`);
   const sentence = $derived.by(() => {
@@ -150,6 +153,7 @@
           {#each revisions as one (one.number)}<option value={String(one.number)}>{one.version ?? `${one.number}: ${oneLine(one.message, 40)}`}</option>{/each}
         </select>
       </label>
+      {#if kind === 'Configuration'}<label class="check"><input type="checkbox" bind:checked={layer} /> Add as a layer to what agents already get</label>{/if}
       <SelectorInput label="Agent selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
       <p class="small muted" id="selector-help">
         {#if selectorFault}<span class="bad" role="alert">Invalid selector: {visible(selectorFault.message)}.</span>{/if}
@@ -184,7 +188,7 @@
       </Section>
     </div>
   </div>
-  <AsCommand command={planCommand('create', { ...plan, strategy })} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', plan) }]} />
+  <AsCommand command={planCommand('create', sent)} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', sent) }]} />
 </div>
 
 <style>
@@ -201,4 +205,5 @@
   @media (max-width: 900px) {
     .compose { grid-template-columns: minmax(0, 1fr); }
   }
+  .check { display: flex; align-items: center; gap: var(--u2); }
 </style>

@@ -11,6 +11,7 @@
   import LostUpdate from '../components/LostUpdate.svelte';
   import Notice from '../components/Notice.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
+  import { assignments } from '../lib/assignments';
   import { clock } from '../lib/clock.svelte';
   import { applyCommand, configs, type Diff, type DraftFile, type Revision } from '../lib/configs';
   import { DraftCheck } from '../lib/draft-check.svelte';
@@ -38,6 +39,7 @@
   let diff = $state.raw<Diff | null>(null);
   let saved = false;
   const check = new DraftCheck();
+  let selector = $state('');
   let vocabulary = $state.raw<Vocabulary | null>(null);
   void readVocabulary().then((read) => (vocabulary = read));
   const lost = $derived(latest !== null && latest.number > basedOn);
@@ -51,6 +53,7 @@
   async function open(): Promise<void> {
     try {
       const revision = await newest();
+      void assignments.list({ config: name, limit: '1' }).then(({ items }) => (selector = items[0]?.selector ?? ''), () => {});
       const from = Number(new URLSearchParams(router.search).get('from'));
       const draft = readDraft(name);
       const start = from ? await configs.revision(name, from) : null;
@@ -164,7 +167,7 @@
   <Fault what={latest ? 'Could not save' : 'Could not load the configuration'} {error}>{latest ? 'Your draft is kept in this browser.' : ''}</Fault>
   {#if unchanged}<Notice tone="info" title="Nothing to save: the files match revision {latest?.number}." />{/if}
   {#if latest}
-    <DraftEditor {files} {check} {vocabulary} onchange={write} />
+    <DraftEditor {files} {check} {vocabulary} {selector} onchange={write} />
     <form onsubmit={(event) => (event.preventDefault(), void save())}>
       <label for="message">Revision message</label>
       <input class="field" id="message" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" placeholder="Shown in the history" />

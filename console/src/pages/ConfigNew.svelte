@@ -104,7 +104,7 @@
       <label>Name <input class="field" bind:value={name} oninput={keep} autocomplete="off" spellcheck="false" autocapitalize="none" maxlength="63" /></label>
       <label class="long">Description <input class="field" bind:value={description} oninput={keep} autocomplete="off" maxlength="500" /></label>
     </div>
-    <DraftEditor {files} {check} {vocabulary} onchange={write} />
+    <DraftEditor {files} {check} {vocabulary} selector={selector ?? ''} onchange={write} />
     <Fault what="Could not save" {error}>Your draft is kept in this browser.</Fault>
     <div class="actions">
       <ActButton look="primary" submit {busy} {why}>Save as revision 1</ActButton>

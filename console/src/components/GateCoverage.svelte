@@ -1,0 +1,27 @@
+<!-- How many agents each gate of a rollout covers. A gate that is on and covers none is a warning. -->
+<script lang="ts">
+  import type { Schema } from '../lib/openapi';
+  import { count, number } from '../lib/text';
+
+  const { gates }: { gates: Schema['GateCoverage'] | null | undefined } = $props();
+  const GATES = [
+    ['health', 'Health', 'no healthy agent reports its health'],
+    ['components', 'Component health', 'no healthy agent reports its components'],
+    ['telemetry', 'Telemetry', 'lost data goes unnoticed'],
+  ] as const;
+</script>
+
+{#if gates?.agents}
+  <ul aria-label="Gate coverage">
+    {#each GATES as [id, name, risk] (id)}
+      {@const covered = gates[id]}
+      <li class:blind={covered === 0}>{name} gate: {covered === null ? 'off' : covered === 0 ? `covers no agent; ${risk}` : `covers ${number(covered)} of ${count(gates.agents, 'agent')}`}</li>
+    {/each}
+    {#if gates.validation !== null}<li>{gates.validation === 0 ? 'No agent' : count(gates.validation, 'agent')} validated the revision first</li>{/if}
+  </ul>
+{/if}
+
+<style>
+  ul { padding: var(--u2) 0; color: var(--text-muted); font-size: var(--size); }
+  .blind { color: var(--warn); font-weight: 600; }
+</style>
