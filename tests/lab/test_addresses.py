@@ -109,10 +109,10 @@ def test_a_stable_address_follows_its_service_to_another_host_also_for_udp(world
 
     wait_for("a packet at the first replica", receives, 30)
     cluster.until_meshed()
-    deploy(cluster, client=client, api=web("v2", "h2"))
-    wait_for("one replica", lambda: len(cluster.running("shop", "api")) == 1, 30)
+    deploy(cluster, client=client, api=web("v1", "h2"))
+    wait_for("the replica to move", lambda: [host.name for host, _ in cluster.running("shop", "api")] == ["h2"], 30)
     wait_for("a packet of the same flow on the other host", receives, 30)
-    equal(cluster.inside("shop", "client", "wget", "-qO-", f"http://{address}").strip(), "v2", "the page")
+    equal(cluster.inside("shop", "client", "wget", "-qO-", f"http://{address}").strip(), "v1", "the page")
 
 
 @full_only

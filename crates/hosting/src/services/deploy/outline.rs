@@ -164,7 +164,8 @@ impl Services {
         super::storage::use_in_place(&world, &mut services);
         super::binds::separate_read_only(&world, &mut services);
         for wished in in_order(&services) {
-            let next = planned_service(&world, wished, files, wish.force, &planned)?;
+            let leaves = self.excluded_host(&world, wished).await?;
+            let next = planned_service(&world, wished, files, wish.force, leaves, &planned)?;
             planned.push(next);
         }
         for service in &world.services {
@@ -187,6 +188,29 @@ impl Services {
         outline.warnings.splice(0..0, serious.iter().map(ToString::to_string));
         outline.warnings.extend(others.iter().map(ToString::to_string));
         Ok(outline)
+    }
+
+    /// A host with a replica that a changed placement no longer allows. A global service leaves such hosts by itself.
+    async fn excluded_host(
+        &self,
+        world: &ProjectWorld,
+        wished: &compose::Service,
+    ) -> Result<Option<String>, StoreError> {
+        let placement = &wished.spec.placement;
+        let is_changed = |service: &&Service| {
+            let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+            wished.spec.scale != Scale::Global && current.is_some_and(|it| it.spec.placement != *placement)
+        };
+        let Some(service) = world.service(&wished.name).filter(is_changed) else { return Ok(None) };
+        let hosts = self.host_views(&Wanted::at_home(world, false)).await?;
+        let used = world
+            .replicas_of(&service.id)
+            .filter(|it| it.stays())
+            .filter_map(|it| view_of(&hosts, &it.host_id));
+        Ok(used
+            .map(|it| &it.host)
+            .find(|it| !scheduler::place::admits(placement, it))
+            .map(|it| it.name.clone()))
     }
 
     /// An outline with the hosts that its services would run on. Others than those that the project is on are read only
@@ -394,6 +418,7 @@ fn planned_service(
     wished: &compose::Service,
     files: &Files,
     force: bool,
+    leaves: Option<String>,
     earlier: &[Planned],
 ) -> Result<Planned, StoreError> {
     let now = clock::now();
@@ -415,7 +440,7 @@ fn planned_service(
     // As `docker compose up` starts what has stopped, deploying the same files replaces what has failed.
     let same = current.is_some_and(|it| it.container_hash.starts_with(&release.container_hash));
     let failed = same && has_failed(world, &service);
-    if force || failed || parted.is_some() || follows.is_some() {
+    if force || failed || parted.is_some() || follows.is_some() || leaves.is_some() {
         release.container_hash = format!("{}-{}", release.container_hash, release.id);
     } else if let Some(current) = current.filter(|it| is_anew(&it.container_hash, &release.container_hash)) {
         release.container_hash.clone_from(&current.container_hash);
@@ -430,6 +455,7 @@ fn planned_service(
         Some(current) => compared(current, &release, force),
     };
     changes.extend(follows.map(|it| format!("restarts because {} is updated", it.service.name)));
+    changes.extend(leaves.map(|host| format!("leaves {host}, which its placement now excludes")));
     changes.extend(failed.then(|| "all replicas have failed and will be replaced".to_owned()));
     changes.extend(
         parted.map(|name| format!("joins the shared network {name}, from which it is currently separate")),
