@@ -1,6 +1,6 @@
 //! Removes agents, and bulky texts that nobody refers to any more.
 
-use model::{AssignmentId, ConfigState, UnixMillis};
+use model::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::pending::Pending;
@@ -95,24 +95,6 @@ impl Store {
             let expired = agents(db.conn.prepare_cached(&sql)?.query((now.0, limit, since.0))?)?;
             remove(db, &expired)?;
             Ok(expired.into_iter().map(|(_, uid)| uid).collect())
-        })
-        .await
-    }
-
-    /// The disconnected agents that may still run something from an assignment: how many, and when the last one left.
-    pub async fn absent_holders(&self, id: AssignmentId) -> Result<(u64, Option<UnixMillis>), StoreError> {
-        self.read(move |reader| {
-            let ended = ended(&Live::load(&reader.conn)?);
-            let [unmanaged, incapable, in_sync] =
-                [ConfigState::Unmanaged, ConfigState::NotConfigurable, ConfigState::InSync].map(ConfigState::number);
-            let sql = format!(
-                "SELECT count({ended}), max({ended}) FROM {FROM}
-                 JOIN (SELECT agent_id, assignment_id, state, revision_id FROM agent_config
-                       UNION ALL SELECT agent_id, assignment_id, state, revision_id FROM agent_slot) c ON c.agent_id = a.id
-                 WHERE c.assignment_id = ?1 AND a.replaced_by IS NULL AND c.state NOT IN ({unmanaged}, {incapable})
-                     AND (c.revision_id IS NOT NULL OR c.state <> {in_sync})"
-            );
-            Ok(reader.conn.query_row(&sql, [id.0], |row| Ok((unsigned(row.get(0)?), value::optional_millis(row, 1)?)))?)
         })
         .await
     }

@@ -140,7 +140,6 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
     assert_eq!(expire(150, 200).await.unwrap(), [], "the server has only just started");
     assert_eq!(expire(0, 200).await.unwrap(), [uid(2)]);
     assert_eq!(store.expire_agents(NOW, 10).await.unwrap(), [uid(1)]);
-    assert_eq!(store.absent_holders(model::AssignmentId(1)).await.unwrap(), (0, None));
     let forget = |before| store.forget_agents(vec![uid(3), uid(4)], UnixMillis(before), Some(entry()));
     assert_eq!(forget(500).await.unwrap(), []);
     assert_eq!(forget(i64::MAX).await.unwrap(), [uid(3)]);

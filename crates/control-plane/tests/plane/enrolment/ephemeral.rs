@@ -8,7 +8,7 @@ use crate::configs::{GOOD, assign, config};
 use crate::fleet::first;
 use crate::offers::Poller;
 use crate::rollout_gates::{apply, poller};
-use crate::world::{World, settings, uid};
+use crate::world::{World, uid};
 
 async fn leave(agent: &mut Poller) {
     agent.state.agent_disconnect = Some(Default::default());
@@ -88,11 +88,9 @@ async fn a_disconnected_agent_has_unknown_health_and_is_forgotten_by_selector() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clearing_gives_up_on_an_agent_that_stays_away_and_audits_that() {
+async fn clearing_waits_for_a_disconnected_agent_until_it_is_forgotten() {
     let dir = tempfile::tempdir().unwrap();
-    let mut raw = settings(dir.path());
-    raw.rollout_patience = "1s".into();
-    let world = World::with(raw).await;
+    let world = World::start(dir.path()).await;
     let operator = first(&world).await;
     config(&operator, GOOD).await;
     let mut agent = poller(&world, 1, &[]).await;
@@ -102,10 +100,11 @@ async fn clearing_gives_up_on_an_agent_that_stays_away_and_audits_that() {
     leave(&mut agent).await;
     until_total(&operator, "state=disconnected", 1).await;
     operator.done("DELETE", "/assignments/1?clear=true", Value::Null).await;
-    let entry = found("the audit entry", async || {
+    assert_eq!(operator.done("GET", "/assignments/1", Value::Null).await["state"], "clearing");
+    operator.done("POST", "/agents/forget", json!({ "agents": [uid(1).to_string()] })).await;
+    found("the audit entry", async || {
         let audit = operator.done("GET", "/audit", Value::Null).await;
         audit["items"].as_array().unwrap().iter().find(|it| it["action"] == "assignment.cleared").cloned()
     })
     .await;
-    assert_eq!(entry["after"], json!({ "absent_agents": 1 }));
 }

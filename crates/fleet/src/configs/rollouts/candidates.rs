@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::assignment::{Desired, Standing};
-use model::{Assignment, AssignmentId, ConfigState, RevisionId, UnixMillis};
+use model::{Assignment, AssignmentId, ConfigState, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
@@ -59,7 +59,7 @@ impl Rollouts {
         tokio::task::spawn_blocking(look).await.unwrap_or_default()
     }
 
-    /// Ends the clearing of an assignment once everybody who had something from it gave it back, or has been away for too long.
+    /// Ends the clearing of an assignment once everybody who had something from it gave it back.
     pub(super) async fn clear(&self, assignment: &Assignment) -> Result<(), StoreError> {
         let (id, mut open) = (assignment.id, false);
         self.configs.observe_all(&self.server, assignment, |_, agent| {
@@ -67,27 +67,22 @@ impl Rollouts {
                 matches!(agent.standing(), Some(Standing::Applied | Standing::Failed | Standing::Unanswered));
             open |= !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
         });
-        if open {
-            return Ok(());
-        }
-        let (absent, last_left) = self.store.absent_holders(id).await?;
-        let may_return = |left: UnixMillis| {
-            self.absence.is_none_or(|limit| clock::now().since(left.max(self.started)) < limit)
+        let away = self.store.assignment_counts().await?;
+        // Who never had anything from it has nothing to give back.
+        let has_nothing = |state| matches!(state, ConfigState::Unmanaged | ConfigState::NotConfigurable);
+        let is_open = |count: &store::AssignmentCount| {
+            count.assignment == id
+                && !count.connected
+                && !has_nothing(count.state)
+                && (count.revision.is_some() || count.state != ConfigState::InSync)
         };
-        if last_left.is_some_and(may_return) {
+        if open || away.iter().any(is_open) {
             return Ok(());
         }
         let configs = &self.configs;
         let _changing = configs.changing.lock().await;
         let entry = AuditEntry::of_system(clock::now(), "assignment.cleared", format!("assignment/{id}"));
-        let after = (absent > 0).then(|| serde_json::json!({ "absent_agents": absent }));
-        self.store.delete_assignment(id, entry.with(None, after)).await?;
-        if absent > 0 {
-            tracing::warn!(
-                assignment = id.0,
-                "assignment {id} removed; {absent} disconnected agents were not cleared"
-            );
-        }
+        self.store.delete_assignment(id, entry).await?;
         let mut next = Plan::clone(&configs.plan());
         next.remove(id);
         next.learn(&self.store).await?;
