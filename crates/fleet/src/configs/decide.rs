@@ -110,7 +110,8 @@ impl Configs {
         let Some(placed) = slot.as_mut().filter(is_its) else { return };
         let plan = self.plan();
         let desired = plan.desired(Slot::Config, agent.instance_uid(), placed.winner);
-        if desired == placed.desired && !plan.has_stacks() && placed.stack.is_none() {
+        let is_current = |stack: &Stack| stack.is_current(&plan, agent.instance_uid(), id);
+        if desired == placed.desired && placed.stack.as_deref().map_or(!plan.has_stacks(), is_current) {
             return;
         }
         set_desired(agent, placed, desired);

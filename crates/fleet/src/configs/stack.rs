@@ -121,6 +121,16 @@ impl Stack {
         Some(stack)
     }
 
+    /// Whether a change of this assignment leaves its part as it is, as the end of a rollout does for released agents.
+    pub(super) fn is_current(&self, plan: &Plan, uid: InstanceUid, id: AssignmentId) -> bool {
+        self.parts.iter().any(|part| {
+            part.desired.assignment() == Some(id)
+                && part.desired == plan.desired(part.slot, uid, Some(id))
+                && part.refusal.is_none()
+                && part.pending(plan).is_none()
+        })
+    }
+
     /// A base that agents get as it is.
     pub(super) fn plain(desired: Desired) -> Self {
         Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain }
