@@ -269,6 +269,18 @@ export interface components {
             /** @description `service.version`. */
             version: string | null;
         };
+        /** @description An enrolment token with what it gives to its agents. */
+        AgentToken: components["schemas"]["Token"] & {
+            /**
+             * Format: int64
+             * @description Seconds after which a disconnected agent is forgotten. `null`: the server's `--agent-expiry`.
+             */
+            agent_expiry_seconds?: number | null;
+            /** @description Labels that each agent gets when it enrols. */
+            agent_labels?: {
+                [key: string]: string;
+            };
+        };
         /** @description An agent's approval and credentials. */
         AgentTrust: {
             /** @description The address of its last connection. */
@@ -448,8 +460,11 @@ export interface components {
         AssignmentState: "rolling" | "paused" | "done" | "aborted" | "clearing" | "rolling back" | "rolled back";
         /** @description An assignment with the health of its agents and the batch size in effect. */
         AssignmentStatus: components["schemas"]["Assignment"] & {
+            gates?: components["schemas"]["GateCoverage"] | null;
             /** @description What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`. */
             kind: components["schemas"]["AssignmentKind"];
+            /** @description Whether the configuration is added to what its agents otherwise get. */
+            layer: boolean;
             /**
              * Format: int32
              * @description The batch size of the current or last rollout; `batch_percent` is the default for the next one.
@@ -1619,6 +1634,58 @@ export interface components {
              */
             size: number;
         };
+        /** @description Body of `POST /agents/forget`. Connected agents are never forgotten. */
+        ForgetAgents: {
+            /** @description Agents by instance_uid. Conflicts with `selector`. */
+            agents?: string[] | null;
+            /**
+             * Format: int64
+             * @description Only agents that have been disconnected for at least this many seconds.
+             */
+            disconnected_seconds?: number;
+            /** @description Only count the agents. */
+            dry_run?: boolean;
+            /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
+            selector?: string | null;
+        };
+        /** @description Response of `POST /agents/forget`. */
+        ForgottenAgents: {
+            /** @description The instance_uids of the agents that were forgotten, or would be. */
+            forgotten: string[];
+            /**
+             * Format: int64
+             * @description Matching agents that stay, because they are connected or disconnected too recently.
+             */
+            kept: number;
+        };
+        /** @description How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing. */
+        GateCoverage: {
+            /**
+             * Format: int64
+             * @description In a preview, the connected agents that would get the revision. Later, the agents released so far.
+             */
+            agents: number;
+            /**
+             * Format: int64
+             * @description Those that report the health of their components.
+             */
+            components: number | null;
+            /**
+             * Format: int64
+             * @description Those that report health and were healthy before.
+             */
+            health: number;
+            /**
+             * Format: int64
+             * @description Those whose delivery is judged from their own metrics.
+             */
+            telemetry: number | null;
+            /**
+             * Format: int64
+             * @description In a preview, the agents that can validate the revision before the first stage. Later, those that accepted it.
+             */
+            validation: number | null;
+        };
         /** @description The health of a component and its subcomponents. */
         Health: {
             /** @description Attributes of the component. */
@@ -1868,6 +1935,11 @@ export interface components {
         /** @description The destructive effects of assigning, pinning, rolling back or clearing a configuration. */
         Impact: {
             /**
+             * @description Settings that the configuration and another layer, or the base, set differently.
+             * @default []
+             */
+            conflicts: components["schemas"]["LayerConflict"][];
+            /**
              * @description Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
              * @default {
              *       "items": [],
@@ -1884,7 +1956,8 @@ export interface components {
              */
             stopped_collectors: components["schemas"]["ImpactList"];
             /**
-             * @description Agents that would be offered nothing, because the configuration is not for their kind. `detail` is the reason.
+             * @description Agents that would be offered nothing, because the configuration is not for their kind or they lack one of its
+             *     values. `detail` is the reason.
              * @default {
              *       "items": [],
              *       "total": 0
@@ -1917,6 +1990,7 @@ export interface components {
         };
         /** @description Response of `POST /assignments/preview`. */
         ImpactPreview: components["schemas"]["CheckedPreview"] & {
+            gates?: components["schemas"]["GateCoverage"] | null;
             /** @description What the rollout would delete, stop or withhold. */
             impact: components["schemas"]["Impact"];
         };
@@ -2111,6 +2185,16 @@ export interface components {
                 [key: string]: string;
             };
         };
+        /** @description A setting or file that one part of a configuration overrides in another. */
+        LayerConflict: {
+            /**
+             * Format: int64
+             * @description How many agents get both.
+             */
+            agents: number;
+            /** @description Its path, and which configuration overrides which. */
+            detail: string;
+        };
         /** @description A replica's log line. */
         LogLine: {
             /** @description RFC 3339 with microseconds. */
@@ -2290,7 +2374,7 @@ export interface components {
              * @description 1 to 100. Default: 10.
              */
             batch_percent?: number | null;
-            /** @description A configuration's name, `package/NAME` or `connection/NAME`. */
+            /** @description A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`. */
             config: string;
             /**
              * Format: int32
@@ -2475,8 +2559,17 @@ export interface components {
             /** @description Revision message. */
             message?: string | null;
         };
-        /** @description Body of `POST /tokens`. */
+        /** @description Body of `POST /tokens`, with what the token gives to its agents. */
         NewToken: {
+            /**
+             * Format: int64
+             * @description Seconds after which a disconnected agent is forgotten. Omitted or `null`: the server's `--agent-expiry`.
+             */
+            agent_expiry_seconds?: number | null;
+            /** @description Labels that each agent gets when it enrols. */
+            agent_labels?: {
+                [key: string]: string;
+            };
             /**
              * Format: int64
              * @description Seconds until it stops enrolling new agents. Omitted or `null`: never.
@@ -2804,7 +2897,7 @@ export interface components {
              * @description 1 to 100. Default: 10.
              */
             batch_percent?: number | null;
-            /** @description A configuration's name, `package/NAME` or `connection/NAME`. */
+            /** @description A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`. */
             config: string;
             /**
              * Format: int32
@@ -3041,6 +3134,48 @@ export interface components {
             hash: string;
             /** @description `unset`, `applied`, `applying` or `failed`. */
             status: components["schemas"]["RemoteConfigState"];
+        };
+        /** @description Response of `GET /agents/{uid}/config/rendered`. */
+        RenderedConfig: {
+            /** @description The settings that one part overrides in another. */
+            conflicts: string[];
+            /** @description The files as they are offered, with secrets as references or masked. A Bridge also gets its other resources. */
+            files: components["schemas"]["ConfigFile"][];
+            /** @description The hash that the agent reports for these files, hex; `null` if it is offered nothing. */
+            hash: string | null;
+            /** @description The base, then the layers in merge order. Later ones win. */
+            parts: components["schemas"]["RenderedPart"][];
+            /** @description The variables that the files use. */
+            variables: components["schemas"]["RenderedVariable"][];
+            /** @description Why the agent is offered nothing new. */
+            withheld: string | null;
+        };
+        /** @description The base or one layer. */
+        RenderedPart: {
+            /** @description The assignment's id; `null` for a pinned revision. */
+            assignment: string | null;
+            /** @description The configuration's name. */
+            config: string;
+            /** @description Whether it is a layer. */
+            layer: boolean;
+            /** @description What it contributes: components such as `receivers.otlp`, pipelines, variables and other files. */
+            provides: string[];
+            /** @description Why the agent cannot take its revision, or the one that is being rolled out. */
+            reason: string | null;
+            /**
+             * Format: int32
+             * @description The revision in `files`; `null` if it adds nothing at the moment.
+             */
+            revision: number | null;
+        };
+        /** @description One agent's value of a variable. */
+        RenderedVariable: {
+            /** @description The key in `${var:KEY}` or `${attr:KEY}`. */
+            key: string;
+            /** @description `file`, `label`, `attribute` or `default`. */
+            source: components["schemas"]["VariableSource"];
+            /** @description The value, masked if it looks like a secret. */
+            value: string;
         };
         /** @description A replica. */
         Replica: {
@@ -3747,7 +3882,7 @@ export interface components {
         /** @description Response of `GET /tokens`. */
         TokenList: {
             /** @description Every token, newest first. */
-            items: components["schemas"]["Token"][];
+            items: components["schemas"]["AgentToken"][];
         };
         /** @description The replacement of an enrolment token. */
         TokenRotation: {
@@ -3960,6 +4095,26 @@ export interface components {
             /** @description Role: `viewer`, `operator` or `admin`. */
             role: components["schemas"]["Role"];
         };
+        /** @description Response of `POST /agents/validate-config`. */
+        Validation: {
+            /** @description Why it does not, with secrets masked. */
+            error: string | null;
+            /** @description Its `host.name`. */
+            host: string | null;
+            /** @description The agent that validated. */
+            instance_uid: string;
+            /** @description Whether it accepts the configuration. */
+            valid: boolean;
+        };
+        /** @description Body of `POST /agents/validate-config`. */
+        ValidationRequest: {
+            /** @description The whole remote configuration. */
+            files: components["schemas"]["NewFile"][];
+            /** @description Selects the agents of which one validates; empty matches every agent. */
+            selector: string;
+        };
+        /** @enum {string} */
+        VariableSource: "file" | "label" | "attribute" | "default";
         /** @description How many agents run a version. */
         VersionCount: {
             /**
