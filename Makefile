@@ -87,7 +87,7 @@ bench: ## Run the benchmarks against opamp-go, nginx, docker run and other basel
 	@[[ "$(ARGS)" == *--only* ]] || { \
 	  echo && $(TARGET)/release/muster bench packages $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000); \
-	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000 --churn 1,--churn 20); \
+	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000) --churn $(or $(CHURN),1); \
 	  echo && $(TARGET)/release/muster bench layers $(if $(filter --quick,$(ARGS)),--agents 1000); \
 	  echo && $(TARGET)/release/muster bench cluster $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench list $(filter --quick,$(ARGS)); \
