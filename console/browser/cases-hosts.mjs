@@ -159,7 +159,7 @@ export const hostCases = [
 
   ['what is wrong with a host is all in one place, and figures of one that is away say so', async (page, server) => {
     await signInTo(page, server, '/hosts/eu-2');
-    const wrong = page.getByRole('status').filter({ hasText: 'Problems' });
+    const wrong = page.getByRole('alert').filter({ hasText: 'Problems' });
     const { problems } = await server.api('GET', '/hosts/eu-2');
     assert.equal(problems.length, 3, 'the port, the disk and the replica');
     for (const text of [...problems, 'desired state not applied yet']) await wrong.getByText(text).waitFor();
