@@ -4,9 +4,11 @@ control plane with a host that joined it."""
 import functools
 import itertools
 import os
+import re
 import subprocess
 
 import projects
+import sockets
 from labs import Lab
 from plane import Plane, join
 from witness import Foreign, Poller
@@ -77,6 +79,18 @@ class OneHost:
             return code, said
         check(code == 0, f"{' '.join(argv)} in {project}/{service} ended with {code}: {said}")
         return said
+
+    def leads_to(self, project, asker, name, service):
+        """Checks that a name has one address for a service, and that a connection to it arrives at another's container."""
+        said = self.inside(project, asker, "nslookup", name)
+        found = re.findall(r"Address(?: \d+)?: ([0-9.]+)(?!\S)", said.partition("Name:")[2])
+        check(len(found) == 1, f"{name} is {found}: {said}")
+        ours, theirs = (sockets.namespace_of(self.host, self.one(project, it)) for it in (asker, service))
+        with sockets.listen(theirs, 0) as server, sockets.make(ours)[0] as client:
+            client.settimeout(2)
+            check(client.connect_ex((found[0], server.getsockname()[1])) == 0, f"{name} at {found[0]} is not {service}")
+            server.accept()[0].close()
+        return True
 
     def poll(self, port, path="/", address=None, **options):
         return Poller(self.world, self.lab.wire.path, address or self.host.ip, port, path, **options)

@@ -190,15 +190,16 @@ def test_req_10_h6_h9_h65_three_hosts_serve_https_through_an_update_a_power_cut_
 
     lost = dict(cluster.running("shop", "web"))[third]
     [network] = lost["NetworkSettings"]["Networks"].values()
+    asker = dict(cluster.running("shop", "web"))[first]["Id"]
 
-    def leads_to_lost() -> tuple[bool, bool]:
-        names = cluster.attempt("shop", "db", "nslookup", "-type=a", "web")[1].split()
-        return bool(backends(first) & set(lost["Labels"].values())), network[
-            "IPAddress"
-        ] in names
+    def leads_to_lost() -> tuple[bool, bool, bool]:
+        # A replica resolves its own service to the replicas' addresses; other services get stable ones, which the table translates.
+        names = first.run("docker", "exec", asker, "nslookup", "-type=a", "web", check=False)[1].split()
+        translated = first.run("nft", "list", "chain", "inet", "muster", "service_dnat")[1].split()
+        return bool(backends(first) & set(lost["Labels"].values())), network["IPAddress"] in names, network["IPAddress"] in translated
 
     visitors = [reaches_every_replica(host) for host in (first, second)]
-    equal(leads_to_lost(), (True, True), "routes and DNS before the power cut")
+    equal(leads_to_lost(), (True, True, True), "routes, DNS and stable addresses before the power cut")
     # The load starts after the cut, because no proxy can retry a response that has begun.
     third.kill()
     for visitor in visitors:

@@ -127,8 +127,7 @@ def test_r57_r59_names_resolve_in_their_project_and_only_there(world, engine):
         return ground.inside(project, "web", "nslookup", name, check_code=False)
 
     for name in ("db", "db.shop.internal", "db-1.shop.internal"):
-        code, said = asked("shop", name)
-        check(code == 0 and address in said, f"{name} in shop is {said}")
+        ground.leads_to("shop", "web", name, "db")
     for name in ("db", "db.shop.internal"):
         code, said = asked("page", name)
         check(code != 0 and address not in said, f"{name} in page is {said}")

@@ -1,7 +1,6 @@
 """Faults that other products of this kind had with one host, each as it ought to be: links that die without a word, names of what
 was replaced, logs that are cut under a reader, machines set up anew, engines replaced in place, reboots again and again."""
 
-import re
 
 import plane as planes
 import projects
@@ -84,11 +83,7 @@ def test_h7_h10_the_name_of_what_was_replaced_leads_to_what_replaced_it(world):
     ground = OneHost(world)
 
     def leads_there():
-        now = address(ground, "page", "web")
-        code, said = ground.inside("page", "asker", "nslookup", "web", check_code=False)
-        found = re.findall(r"Address(?: \d+)?: ([0-9.]+)(?!\S)", said.partition("Name:")[2])
-        check(code == 0 and found == [now], f"web is {found}, and ought to be {now}: {said}")
-        return True
+        return ground.leads_to("page", "asker", "web", "web")
 
     seen = set()
     for version in ("v1", "v2") * 4:
