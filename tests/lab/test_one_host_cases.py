@@ -1,6 +1,7 @@
 """Faults that other products of this kind had with one host, each as it ought to be: links that die without a word, names of what
 was replaced, logs that are cut under a reader, machines set up anew, engines replaced in place, reboots again and again."""
 
+import re
 
 import plane as planes
 import projects

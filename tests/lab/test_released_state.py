@@ -97,7 +97,8 @@ def check_volumes(plane, host, expected):
 
 @for_releases(surface.RELEASES)
 def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
-    expected, ground = unpack(world, release), lab(world, 1)
+    # The stored releases pin the image IDs of Docker's classic store.
+    expected, ground = unpack(world, release), lab(world, 1, "20")
     ground.load()
     host = ground.host(1)
     for file in HOST_FILES:
