@@ -137,7 +137,7 @@ def test_ports_the_mesh_and_stable_addresses_work_with_dockers_nftables_backend(
     cluster.until_meshed()
     wait_for("the client's address at the published port", lambda: wire.CLIENT in client_address(one), 30)
     for client, server, page in (("a", "b", "v2"), ("b", "a", "v1"), ("local", "a", "v1")):
-        wait_for(f"{client} to reach {server}", lambda c=client, s=server, p=page: p in cluster.inside("shop", c, "wget", "-T3", "-qO-", s), 60)
+        wait_for(f"{client} to reach {server}", lambda c=client, s=server, p=page: p in cluster.inside("shop", c, "timeout", "3", "wget", "-qO-", f"http://{s}"), 60)
     equal(cluster.plane.host(one.name)["problems"], [], "problems")
 
     # A network from before the switch cannot be changed, so the host says that its traffic is dropped.
