@@ -29,6 +29,7 @@ UNFLAGGED = (
     ("COMPOSE_PROJECT_NAME", "The same", "Default for `--project`"),
     ("COMPOSE_PROFILES", "The same", "Default for `--profile`, comma-separated"),
     ("DOCKER_HOST", "Host agent, `muster dev`", "Default for `--docker`; must be a local socket"),
+    ("DOCKER_CONFIG", "Host agent", "Directory of Docker's `config.json`, which names the credential helpers. Defaults to `~/.docker`."),
     ("MUSTER_CA_PEM", "`muster agent join`, `muster supervisor install`", "The server's CA certificate as PEM text, in place of `--ca-file`"),
     ("OPAMP_TOKEN", "`muster supervisor install`", "The enrolment token"),
     ("HTTPS_PROXY NO_PROXY", "Server, host agent, supervisor", "An `http://` proxy for outbound TLS, and its exceptions. Lower-case names work too."),
@@ -47,6 +48,7 @@ INTERNAL = (
     ("MUSTER_COMPLETE", "Set by the completion script to request completions"),
     ("MUSTER_AGENT_ON_TRIAL", "Marks a new host agent during the trial run of an upgrade"),
     ("MUSTER_SUPERVISOR_TOKEN", "Authenticates the Collector to its supervisor"),
+    ("MUSTER_SUPERVISOR_METRICS_TOKEN", "Authenticates the Collector's own metrics to its supervisor"),
     ("MUSTER_SUPERVISOR_CONFIG_DIR", "The directory of the configuration files that the supervisor passes to its agent"),
     ("INVOCATION_ID", "Set by systemd. Without it, the host agent starts netd itself."),
 )

@@ -134,4 +134,6 @@ def test_s33_a_stopping_server_closes_websockets_with_1001_and_ends_with_code_0(
     server.until("going-away", "to be connected", lambda a: a["state"] == "connected")
     equal(server.child.stop(), 0, "exit code")
     codes = wait_for("a close frame", lambda: [m["close"] for m in tape.received() if "close" in m], 5)
-    equal(codes, [1001], "close codes")
+    # The agent reconnects at once, and may do so before the listener has closed.
+    equal(set(codes), {1001}, "close codes")
+    check(len(codes) <= len(tape.connections), f"{len(codes)} close frames on {len(tape.connections)} connections")

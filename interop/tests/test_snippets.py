@@ -25,7 +25,7 @@ def from_guide() -> str:
 
 
 def from_console() -> str:
-    (text,) = re.findall(r"`(server:\n.*?)`", (ROOT / "console/src/lib/snippets.ts").read_text(), re.S)
+    (text,) = re.findall(r"function supervisor\(.*?`(server:\n.*?)`", (ROOT / "console/src/lib/snippets.ts").read_text(), re.S)
     text = text.replace("${ws}", ENDPOINT).replace("${tlsLines(trust, '  ')}", f"  tls:\n    ca_file: {CA}\n")
     return text.replace("\\$", "$")
 
