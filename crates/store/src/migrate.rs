@@ -36,6 +36,11 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0022_adoption.sql"),
     include_str!("../migrations/0023_token_defaults.sql"),
     include_str!("../migrations/0024_layers.sql"),
+    include_str!("../migrations/0025_scopes.sql"),
+    include_str!("../migrations/0026_sign_in.sql"),
+    include_str!("../migrations/0027_alerts.sql"),
+    include_str!("../migrations/0028_project_sources.sql"),
+    include_str!("../migrations/0029_domain_rules.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

@@ -1,0 +1,1 @@
+-- Roles that are limited to a scope.

@@ -1,0 +1,1 @@
+-- Project variables and Git sources.
