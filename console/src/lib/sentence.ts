@@ -40,7 +40,8 @@ export function listSentence(query: AgentQuery, matching: number | null, counts:
 export function agentSentence(agent: AgentDetail, now: number): string {
   const heard = agent.last_seen ? ago(agent.last_seen, now) : null;
   const tail = heard === 'now' ? ', last seen just now.' : heard ? `, last seen ${heard}.` : '.';
-  const health = healthWord(agent.healthy);
+  // `healthy` is null while the agent is disconnected; its last report remains in `health`.
+  const health = healthWord(agent.healthy ?? agent.health?.healthy ?? null);
   const told = health === 'unknown' ? 'reports no health' : `${agent.state === 'connected' ? 'is' : 'was last'} ${health}`;
   const since = agent.state !== 'disconnected' && agent.connected_since ? Date.parse(agent.connected_since) : NaN;
   const state = capital(agent.state) + (Number.isNaN(since) ? '' : ` (on this connection for ${span(now - since)})`);

@@ -23,7 +23,7 @@ const AGENT: Record<Schema['ConnectionState'], Mark> = {
 const HEALTH: Record<string, Mark> = {
   healthy: { word: 'healthy', shape: 'check', tone: 'ok', means: 'the agent reports healthy' },
   unhealthy: { word: 'unhealthy', shape: 'cross', tone: 'bad', means: 'the agent reports unhealthy' },
-  unknown: { word: 'unknown', shape: 'dash', tone: 'idle', means: 'the agent reports no health' },
+  unknown: { word: 'unknown', shape: 'dash', tone: 'idle', means: 'the agent is disconnected or reports no health' },
 };
 
 const CONFIG: Record<Schema['ConfigState'], Mark> = {
