@@ -34,10 +34,12 @@ pub(crate) fn exec(args: ExecArgs, global: &Global) -> Result<(), Failure> {
         let _raw = if tty && !args.no_stdin { RawMode::enter() } else { None };
         let stdin = if args.no_stdin { mpsc::channel(1).1 } else { read_stdin() };
         let (signals, forwarded) = mpsc::unbounded_channel();
+        // Before the first output, which a script may answer with a signal.
+        let forwarding = forward_signals(resized, tty, signals).map_err(|error| Failure::of(&error))?;
         tokio::spawn(send_input(input, stdin, forwarded));
         tokio::select! {
             code = write_output(output) => code,
-            code = forward_signals(resized, tty, signals) => code.map_err(|error| Failure::of(&error)),
+            code = forwarding => Ok(code),
         }
     })?;
     std::process::exit(code)
@@ -195,24 +197,26 @@ async fn write_output(mut output: StreamOutput) -> Result<i32, Failure> {
 }
 
 /// Forwards resizes and the first interrupt. Any other signal ends the session, with the shell's exit code for it.
-async fn forward_signals(
+fn forward_signals(
     mut resized: Signal,
     tty: bool,
     requests: mpsc::UnboundedSender<StreamRequest>,
-) -> io::Result<i32> {
+) -> io::Result<impl Future<Output = i32>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
     let mut interrupted = false;
-    loop {
-        let request = tokio::select! {
-            _ = resized.recv(), if tty => StreamRequest::Resize(terminal_size()),
-            _ = interrupt.recv() => match std::mem::replace(&mut interrupted, true) {
-                false => StreamRequest::Signal { name: "INT".to_owned() },
-                true => return Ok(130),
-            },
-            _ = terminate.recv() => return Ok(143),
-            _ = hangup.recv() => return Ok(129),
-        };
-        let _ = requests.send(request);
-    }
+    Ok(async move {
+        loop {
+            let request = tokio::select! {
+                _ = resized.recv(), if tty => StreamRequest::Resize(terminal_size()),
+                _ = interrupt.recv() => match std::mem::replace(&mut interrupted, true) {
+                    false => StreamRequest::Signal { name: "INT".to_owned() },
+                    true => return 130,
+                },
+                _ = terminate.recv() => return 143,
+                _ = hangup.recv() => return 129,
+            };
+            let _ = requests.send(request);
+        }
+    })
 }
