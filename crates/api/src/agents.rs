@@ -164,7 +164,7 @@ pub struct AgentSummary {
     /// When it was last seen.
     #[schema(required)]
     pub last_seen: Option<String>,
-    /// Its last health report; `null` when it never reported health.
+    /// Its last health report; `null` if it never reported health, and while it is disconnected.
     #[schema(required)]
     pub healthy: Option<bool>,
     /// The status text of that report.

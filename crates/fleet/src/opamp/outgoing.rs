@@ -151,7 +151,9 @@ pub(crate) fn merge(earlier: &mut AgentWrite, later: AgentWrite) {
     let AgentWrite { uid: _, epoch, last_seen, sequence_num, capabilities, session, mark, parts } = later;
     earlier.epoch = epoch;
     earlier.last_seen = UnixMillis(earlier.last_seen.0.max(last_seen.0));
-    earlier.sequence_num = sequence_num;
+    if sequence_num != 0 || session.is_some() {
+        earlier.sequence_num = sequence_num;
+    }
     earlier.capabilities = capabilities.or(earlier.capabilities);
     if session.is_some() {
         earlier.session = session;

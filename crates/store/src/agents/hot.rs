@@ -78,7 +78,10 @@ impl Hot {
             // Marks of an older session say nothing of this one.
             (self.silent_since, self.disconnected_at) = (None, None);
         }
-        self.sequence_num = *sequence_num;
+        // A write that only sets a mark has no number.
+        if *sequence_num != 0 || session.is_some() {
+            self.sequence_num = *sequence_num;
+        }
         if let Some(session) = session {
             self.transport = transport_number(session.transport);
             self.peer_address.clone_from(&session.peer_address);
