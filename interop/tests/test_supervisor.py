@@ -19,7 +19,7 @@ from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
 COLLECTOR = BIN / "collector"
-OWN_CAPABILITIES = ["io.muster.supervisor.validate", "io.muster.supervisor.metrics"]
+OWN_CAPABILITIES = ["io.muster.supervisor.validate", "io.muster.supervisor.metrics", "io.muster.supervisor.output"]
 
 
 def faulty_collector(world):
@@ -385,3 +385,8 @@ def test_supervisor_is_in_sync_on_muster_over_tls(world):
     server.until("edge", "healthy and in sync", lambda it: it["healthy"] and it["config"]["state"] == "in sync", 60)
     pipeline.delivers("one")
     stays("in sync", lambda: server.named("edge")["config"]["state"] == "in sync", 2)
+    output = server.api("GET", f"/api/v1/agents/{server.named('edge')['instance_uid']}/output")["text"]
+    check("Everything is ready" in output, f"the Collector's output: {output}")
+    link = server.link()
+    link.request("GET", "/api/v1/ca.pem", headers={"authorization": f"Bearer {server.token}"})
+    equal(link.getresponse().read().decode(), pathlib.Path(server.ca).read_text(), "the CA certificate")

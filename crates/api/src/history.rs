@@ -11,7 +11,7 @@ use crate::states;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Timeline {
     /// Newest first. Changes by users and API clients come from the audit log; of the agent's own events,
-    /// only the latest of each kind is kept.
+    /// the latest of each kind is kept, and the last 50 changes of health.
     pub items: Vec<TimelineItem>,
 }
 
@@ -22,7 +22,7 @@ pub struct TimelineItem {
     pub at: String,
     /// What happened: an action of the audit log such as `agent.pin` or `assignment.set-revision`, or
     /// `agent.first-seen`, `agent.enrolled`, `agent.connected`, `agent.disconnected`, `agent.health`,
-    /// `agent.released`.
+    /// `agent.failed` (it became unhealthy), `agent.recovered`, `agent.released`.
     pub action: String,
     /// What was changed: `agent/…`, `assignment/7`.
     pub object: String,
@@ -38,6 +38,13 @@ pub struct TimelineItem {
     /// Relevant values after the change.
     #[schema(required)]
     pub after: Option<Value>,
+}
+
+/// Response of `GET /agents/{uid}/output`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AgentOutput {
+    /// The last lines of standard output and standard error, oldest first, with secrets masked.
+    pub text: String,
 }
 
 /// Response of `GET /agents/{uid}/messages`.

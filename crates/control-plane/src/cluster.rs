@@ -46,7 +46,7 @@ enum Target<'p> {
 
 fn target(path: &str) -> Target<'_> {
     match path.strip_prefix("/api/v1/agents/").and_then(|rest| rest.split_once('/')) {
-        Some((uid, "messages" | "custom-messages" | "pipelines")) => Target::Holder(uid),
+        Some((uid, "messages" | "custom-messages" | "pipelines" | "output")) => Target::Holder(uid),
         _ if path.starts_with("/api/") || path.starts_with("/v2/") || path == "/v2" => Target::Leader,
         _ => Target::Any,
     }

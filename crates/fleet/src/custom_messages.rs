@@ -1,8 +1,8 @@
 //! Custom messages. The server relays them between agents and the API without interpreting them, and keeps the most
 //! recent ones in memory, in order. Only the capabilities of our own supervisor end here.
 
+mod requests;
 pub(crate) mod routes;
-mod validation;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use api::commands::MAX_CUSTOM_DATA;
 use bytes::Bytes;
 use model::UnixMillis;
-use model::remote_config::{METRICS_CAPABILITY, VALIDATE_CAPABILITY};
+use model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use opamp_proto::server::SendError;
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{Direction, StatusReport};
@@ -95,14 +95,14 @@ impl Log {
 #[derive(Debug, Default)]
 pub(crate) struct CustomMessages {
     log: Mutex<Log>,
-    validations: Mutex<validation::Pending>,
+    requests: Mutex<requests::Pending>,
 }
 
 impl CustomMessages {
     /// Keeps a message from an approved agent.
     pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
-        if message.capability == VALIDATE_CAPABILITY {
-            self.validated(agent, message.data);
+        if matches!(message.capability.as_str(), VALIDATE_CAPABILITY | OUTPUT_CAPABILITY) {
+            self.responded(agent, message);
         } else if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME
         {
             lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);

@@ -9,6 +9,8 @@ use opamp_proto::wire::{self, RemoteConfigStatuses};
 pub const VALIDATE_CAPABILITY: &str = "io.muster.supervisor.validate";
 /// The custom capability with which it relays its Collector's own metrics, each message an OTLP export.
 pub const METRICS_CAPABILITY: &str = "io.muster.supervisor.metrics";
+/// The custom capability with which it returns its agent's recent output. The response is the request followed by the text.
+pub const OUTPUT_CAPABILITY: &str = "io.muster.supervisor.output";
 
 states! {
     /// How far the agent is with it.

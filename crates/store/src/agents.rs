@@ -12,6 +12,7 @@ mod cursor;
 pub mod enrol;
 mod figures;
 mod forget;
+mod health_history;
 mod hot;
 pub mod labels;
 mod list;

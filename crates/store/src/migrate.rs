@@ -41,6 +41,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0027_alerts.sql"),
     include_str!("../migrations/0028_project_sources.sql"),
     include_str!("../migrations/0029_domain_rules.sql"),
+    include_str!("../migrations/0030_health_history.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::remote_config::VALIDATE_CAPABILITY;
+use model::remote_config::{OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use nix::sys::signal::Signal;
 use opamp_client::{Client, Event, Events, Notification};
 use opamp_proto::agent::Status;
@@ -186,6 +186,9 @@ impl Driver {
             }
             Notification::CustomMessage(message) if message.capability == VALIDATE_CAPABILITY => {
                 return self.request_validation(message.data);
+            }
+            Notification::CustomMessage(message) if message.capability == OUTPUT_CAPABILITY => {
+                return self.send_output(&message.data);
             }
             Notification::ServerCustomCapabilities(names) => {
                 connection.inspect(|connection| connection.set_custom_capabilities(names.clone()));

@@ -14,6 +14,31 @@ const MAX_LINE_BYTES: u64 = 16 << 10;
 const TAIL_LINES: usize = 12;
 /// Leaves room for the reason within the client's limit of 4,096 bytes for an error.
 const TAIL_BYTES: usize = 2800;
+const RECENT_BYTES: usize = 64 << 10;
+
+/// The last 64 KiB of the agent's output, across its restarts.
+#[derive(Clone, Default)]
+pub(crate) struct Recent(Arc<Mutex<VecDeque<u8>>>);
+
+impl Recent {
+    pub(crate) fn push(&self, line: &str) {
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.extend(line.as_bytes());
+        if let Some(excess) = kept.len().checked_sub(RECENT_BYTES) {
+            // Whole lines only: the rest of a secret could not be masked.
+            let end = kept.range(excess..).position(|byte| *byte == b'\n');
+            let end = end.map_or(kept.len(), |end| excess + end + 1);
+            kept.drain(..end);
+        }
+    }
+
+    /// With secrets masked.
+    pub(crate) fn text(&self) -> String {
+        let bytes = Vec::from(self.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        let text = String::from_utf8_lossy(&bytes);
+        text.lines().map(|line| redact_message(&without_resource(line)) + "\n").collect()
+    }
+}
 
 /// The last lines of a process.
 #[derive(Clone, Default)]
@@ -118,6 +143,16 @@ mod tests {
         tail.push("cannot connect to postgres://app:hunter2@db/orders");
         let text = tail.explain("exited");
         assert!(text.len() < 3000 && text.ends_with("@db/orders") && !text.contains("hunter2"), "{text}");
+    }
+
+    #[test]
+    fn recent_output_is_bounded_in_whole_lines_and_masks_secrets() {
+        let recent = Recent::default();
+        (0..1000).for_each(|number| recent.push(&format!("line {number} {}\n", "noise ".repeat(50))));
+        recent.push("cannot connect to postgres://app:hunter2@db/orders\n");
+        let text = recent.text();
+        assert!(text.starts_with("line ") && text.contains("line 999 ") && text.ends_with("/orders\n"));
+        assert!((RECENT_BYTES / 2..RECENT_BYTES).contains(&text.len()) && !text.contains("hunter2"));
     }
 
     #[test]

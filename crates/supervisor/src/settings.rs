@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::document::tree::Node;
-use model::remote_config::{METRICS_CAPABILITY, VALIDATE_CAPABILITY};
+use model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use nix::sys::signal::Signal;
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
@@ -225,8 +225,17 @@ impl Settings {
                 Mode::Collector(mode) => mode.validate,
                 Mode::Generic(mode) => !mode.validate.is_empty(),
             };
-        let all = [(VALIDATE_CAPABILITY, validates), (METRICS_CAPABILITY, self.relays_metrics())];
+        let all = [
+            (VALIDATE_CAPABILITY, validates),
+            (METRICS_CAPABILITY, self.relays_metrics()),
+            (OUTPUT_CAPABILITY, self.reports_output()),
+        ];
         all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Health reports already quote the agent's output.
+    pub(crate) fn reports_output(&self) -> bool {
+        self.capabilities.has(Bit::ReportsHealth)
     }
 
     /// A summary for `--check`, as labels and values. It contains no credentials.

@@ -80,3 +80,40 @@ async fn messages_are_kept_while_somebody_looks_and_secrets_in_them_are_masked()
     assert_eq!(seen[0].body.as_ref().unwrap()["instance_uid"], json!(one));
     world.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_timeline_says_when_an_agent_failed_and_recovered() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let operator = first(&world).await;
+    let mut websocket = world.websocket().await;
+    websocket.ask(&full(1)).await;
+    let path = format!("/agents/{}/timeline", uid(1));
+    let changes = |timeline: &Value| -> Vec<Value> {
+        let is_change =
+            |item: &&Value| item["action"] == "agent.failed" || item["action"] == "agent.recovered";
+        timeline["items"].as_array().unwrap().iter().filter(is_change).map(|it| it["text"].clone()).collect()
+    };
+    let errors = ["cannot reach postgres://app:hunter2@db", "", "queue is full"];
+    for (count, error) in (1..).zip(errors) {
+        let health = opamp_proto::wire::ComponentHealth {
+            healthy: error.is_empty(),
+            last_error: error.into(),
+            ..Default::default()
+        };
+        let report = opamp_proto::wire::AgentToServer { health: Some(health), ..heartbeat(1, count) };
+        websocket.ask(&report).await;
+        operator.when("the change", &path, |seen| changes(seen).len() as u64 == count).await;
+    }
+    let seen = changes(&operator.done("GET", &path, Value::Null).await);
+    assert_eq!(seen[..2], [json!("queue is full"), Value::Null]);
+    assert!(seen[2].as_str().is_some_and(|it| it.starts_with("cannot reach") && !it.contains("hunter2")));
+    let output = operator.call("GET", &format!("/agents/{}/output", uid(1)), Value::Null).await;
+    assert_eq!(output.0, 409, "an agent without our supervisor: {}", output.1);
+    drop(websocket);
+    let gone = operator
+        .when("the end", &format!("/agents/{}", uid(1)), |seen| seen["state"] == "disconnected")
+        .await;
+    assert_eq!(gone["sequence_num"], 3, "a disconnect keeps the last sequence number");
+    world.stop().await;
+}

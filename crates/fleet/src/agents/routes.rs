@@ -15,6 +15,7 @@ use crate::context::Context;
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(overview::show))
+        .routes(routes!(overview::ca))
         .routes(routes!(agents::list))
         .routes(routes!(agents::attribute_keys))
         .routes(routes!(agents::forget_many))

@@ -1,5 +1,5 @@
 //! What happened to an agent and why: the audit entries about it and about the assignment that decides over it, what a
-//! rollout granted it, and the last turns that its own row tells of. No history of its own is kept.
+//! rollout granted it, its changes of health, and the latest events in its own row.
 
 use std::sync::Arc;
 
@@ -33,6 +33,15 @@ impl Fleet {
         let changes = trail.into_iter().map(change).filter(|item| item.at >= since);
         let mut items: Vec<TimelineItem> =
             changes.chain(assignment.and_then(|id| released(&plan, id, uid))).chain(own(&agent)).collect();
+        items.extend(self.store.health_changes(uid).await?.into_iter().map(|(at, error)| TimelineItem {
+            at: rfc3339(at),
+            action: if error.is_some() { "agent.failed" } else { "agent.recovered" }.to_owned(),
+            object: format!("agent/{uid}"),
+            actor: None,
+            text: error,
+            before: None,
+            after: None,
+        }));
         // Written alike everywhere, so their order is that of time.
         items.sort_by(|one, other| other.at.cmp(&one.at));
         Ok(Some(Timeline { items }))

@@ -1,10 +1,11 @@
-//! /api/v1/agents/{uid}/custom-messages, and validation on an agent.
+//! /api/v1/agents/{uid}/custom-messages, and requests to a supervisor: validation and recent output.
 
 use std::time::Duration;
 
 use api::commands::{
     CustomMessage, CustomMessageList, MAX_CUSTOM_DATA, NewCustomMessage, Validation, ValidationRequest,
 };
+use api::history::AgentOutput;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -28,7 +29,7 @@ use crate::targets;
 
 #[inline]
 pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().routes(routes!(list, send)).routes(routes!(validate_config))
+    OpenApiRouter::new().routes(routes!(list, send)).routes(routes!(validate_config)).routes(routes!(output))
 }
 
 /// Has one matching agent under Muster's supervisor validate a configuration, without saving or applying it. For
@@ -46,6 +47,31 @@ async fn validate_config(
     let entry = caller.entry("config.validate", "agents".to_owned());
     context.store.record_action(entry.with(None, Some(json!({ "selector": request.selector })))).await?;
     Ok(Json(context.configs.validate_files(&context.server, agents, request.files).await?))
+}
+
+/// Fetches the recent output of an agent under Muster's supervisor. For operators.
+#[utoipa::path(get, path = "/agents/{uid}/output", operation_id = "show_agent_output", tag = "agents",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")),
+    responses((status = OK, description = "Up to 64 KiB, across restarts of the agent.", body = AgentOutput)))]
+async fn output(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(uid): PathPart,
+) -> Result<Json<AgentOutput>, ApiError> {
+    // A supervisor that polls over HTTP sees the request within 30 s by default.
+    const LIMIT: Duration = Duration::from_secs(40);
+    caller.require(Role::Operator)?;
+    let uid = instance_uid(&uid)?;
+    targets::known(&context.store, uid).await?;
+    let agent = context.server.agents().get(uid).filter(|agent| agent.data().is_approved());
+    let agent = agent.ok_or_else(|| ApiError::conflict("the agent is not connected, or not approved"))?;
+    match context.server.handler().custom_messages.output(&agent, LIMIT).await {
+        Ok(Some(text)) => Ok(Json(AgentOutput { text: context.configs.plan().secrets.scrubber.text(&text) })),
+        Err(SendError::Unsupported) => Err(ApiError::conflict(
+            "this agent does not report its output; run it under a current `muster supervisor`",
+        )),
+        _ => Err(ApiError::unavailable("the agent did not respond", Duration::from_secs(5))),
+    }
 }
 
 /// Lists the recent custom messages to and from an agent. For operators.

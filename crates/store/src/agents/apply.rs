@@ -9,6 +9,7 @@ use opamp_proto::{InstanceUid, Part};
 
 use super::attributes;
 use super::enrol::{EnrolOutcome, Enrolment};
+use super::health_history;
 use super::hot::Hot;
 use super::labels;
 use super::pending::Pending;
@@ -127,6 +128,7 @@ pub(crate) fn insert(
     let id = db.caches.next_agent_id(db.conn)?;
     db.statements.insert_agent((id, first.uid), (credential, now), &hot, &facts)?;
     report::insert(db, id, &first.parts)?;
+    health_history::record(db, id, (None, hot.healthy), first)?;
     if db.index_later {
         Pending::defer(db, id)?;
     }
@@ -174,6 +176,7 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
     }
     let mut next = stored.hot.clone();
     next.take(write);
+    health_history::record(db, stored.id, (stored.hot.healthy, next.healthy), write)?;
     let went = next.disconnected_at.is_some() && stored.hot.disconnected_at.is_none();
     let parts = apply_parts(db, (stored.id, write.uid), &write.parts)?;
     if next.differs(&stored.hot) {

@@ -44,9 +44,11 @@ impl Run {
         let mut log = Log::new((!agent.passthrough_logs).then(|| storage.join("agent.log")));
         let (failures, pattern) =
             (sender.clone(), agent.reload.as_ref().and_then(|it| it.error_output.clone()));
+        let recent = launcher.recent.clone();
         let sink = move |line: &str| {
             // A full disk must not block the agent.
             let _ = log.write(line);
+            recent.push(line);
             if let Some(export) = &export {
                 export(line);
             }

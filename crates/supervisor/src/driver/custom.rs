@@ -1,9 +1,9 @@
-//! The supervisor's own custom capabilities: validation on request, and the relay of the Collector's metrics.
+//! The supervisor's own custom capabilities: validation and recent output on request, and the relay of the Collector's metrics.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::remote_config::{METRICS_CAPABILITY, VALIDATE_CAPABILITY};
+use model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use opamp_client::Client;
 use opamp_proto::wire::{self, Message as _, RemoteConfigStatuses};
 use tokio::sync::mpsc;
@@ -54,6 +54,14 @@ impl Driver {
         desired.reread(&self.launcher.settings.mode);
         if self.validator.try_send(desired).is_err() {
             tracing::warn!("dropped a validation request: {MAX_WAITING} are waiting");
+        }
+    }
+
+    pub(super) fn send_output(&self, request: &[u8]) {
+        if self.launcher.settings.reports_output() {
+            let (client, data) =
+                (self.client.clone(), [request, self.launcher.recent.text().as_bytes()].concat());
+            tokio::spawn(async move { send(&client, OUTPUT_CAPABILITY, "response", data.into()).await });
         }
     }
 

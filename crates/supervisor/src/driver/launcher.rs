@@ -34,6 +34,7 @@ pub(super) struct Launcher {
     /// `None` in generic mode.
     pub(super) link: Option<Link>,
     pub(super) account: Option<Account>,
+    pub(super) recent: crate::output::Recent,
 }
 
 impl Launcher {

@@ -36,7 +36,7 @@ pub(super) async fn start(
         Mode::Collector(mode) => Some(Link::listen(mode.port).await?),
         Mode::Generic(_) => None,
     };
-    let launcher = Arc::new(Launcher { settings, storage, link, account });
+    let launcher = Arc::new(Launcher { settings, storage, link, account, recent: Default::default() });
     let (settings, directory) = (&launcher.settings, &launcher.storage.directory);
     let (sender, offers) = mpsc::unbounded_channel();
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;

@@ -77,3 +77,21 @@ fn failure(group: FailureGroup) -> Failure {
     let FailureGroup { reason, agents, example } = group;
     Failure { error: reason, agents, example: example.to_string() }
 }
+
+/// Downloads the certificate of the server's built-in CA, which agents use to verify the server.
+#[utoipa::path(get, path = "/ca.pem", operation_id = "download_ca", tag = "server",
+    responses((status = OK, description = "The certificate.", body = String, content_type = "application/x-pem-file")))]
+pub(super) async fn ca(
+    State(context): State<Context>,
+    _: Caller,
+) -> Result<impl axum::response::IntoResponse, ApiError> {
+    let pem = context.about.authority_pem.clone().filter(|_| context.about.ca_fingerprint.is_some());
+    let pem = pem.ok_or_else(|| ApiError::not_found("this server does not use its built-in CA"))?;
+    Ok((
+        [
+            ("content-type", "application/x-pem-file"),
+            ("content-disposition", "attachment; filename=muster-ca.pem"),
+        ],
+        pem,
+    ))
+}
