@@ -18,6 +18,7 @@ mod mesh;
 mod packages;
 mod path;
 mod registry;
+mod scopes;
 mod streams;
 mod telemetry;
 mod trust;

@@ -28,6 +28,7 @@ pub mod overview;
 pub mod packages;
 pub mod problem;
 pub mod registry;
+pub mod scopes;
 pub mod services;
 pub mod session;
 pub mod shown;

@@ -4,11 +4,13 @@ mod console;
 mod health;
 mod metrics;
 mod router;
+mod scopes;
 
 use std::sync::Arc;
 
 pub use router::openapi_document;
 pub(crate) use router::router;
+pub use scopes::has_scope_rule;
 
 /// The state of the routes that span both products.
 #[derive(Debug, Clone)]

@@ -15,7 +15,7 @@ mod setup;
 
 pub use app::{Addresses, App, BuildError, FirstStart, ServeError};
 pub use config::{Config, ConfigError, RawConfig};
-pub use http::openapi_document;
+pub use http::{has_scope_rule, openapi_document};
 pub use installation::LocateError;
 pub use listen::{ListenError, Listeners};
 pub use server_base::ca::{CaError, throwaway_certificate};

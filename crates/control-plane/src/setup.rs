@@ -248,7 +248,13 @@ async fn make_admin(store: &Store) -> Result<Option<String>, SetupError> {
         return Ok(None);
     }
     let (password, password_hash) = new_password().await?;
-    let user = NewUser { name: ADMIN.to_owned(), role: Role::Admin, password_hash, created_at: clock::now() };
+    let user = NewUser {
+        name: ADMIN.to_owned(),
+        role: Role::Admin,
+        scope: None,
+        password_hash,
+        created_at: clock::now(),
+    };
     let entry = AuditEntry::of_system(user.created_at, "user.create", format!("user/{ADMIN}"));
     match store.create_user(user, entry).await {
         Ok(_) => Ok(Some(password)),

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use crate::credential::TokenHash;
+use crate::scope::Scope;
 use crate::time::UnixMillis;
 use crate::user::Role;
 
@@ -58,6 +59,8 @@ pub struct ApiToken {
     pub label: String,
     /// What it was made for.
     pub role: Role,
+    /// Where at most; `None`: wherever its owner's role applies.
+    pub scope: Option<Scope>,
     /// The user that it belongs to.
     pub owner: String,
     /// When it was made.

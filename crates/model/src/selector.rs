@@ -21,6 +21,9 @@ pub const MAX_REQUIREMENTS: usize = 32;
 /// The most values in one list.
 pub const MAX_VALUES: usize = 100;
 
+/// Before a key, restricts a requirement to labels: `label:team=shop` ignores an attribute named `team`.
+pub const LABEL_PREFIX: &str = "label:";
+
 /// Requirements that an agent must all meet. None: every agent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Selector {
@@ -143,13 +146,14 @@ impl Requirement {
 
     /// Whether an agent with these attributes and labels meets it.
     pub fn matches_labelled(&self, attributes: &Attributes, labels: &Labels) -> bool {
-        self.is_met(attributes, labels.get(&self.key).map(String::as_str))
+        let key = self.key.strip_prefix(LABEL_PREFIX).unwrap_or(&self.key);
+        self.is_met(attributes, labels.get(key).map(String::as_str))
     }
 
     /// `label` is one more value of the key.
     fn is_met(&self, attributes: &Attributes, label: Option<&str>) -> bool {
-        let mut values =
-            attributes.iter().filter(|attribute| attribute.key == self.key).map(|one| &one.value);
+        let counts = !self.key.starts_with(LABEL_PREFIX);
+        let mut values = attributes.iter().filter(|one| counts && one.key == self.key).map(|one| &one.value);
         let mut has_one_of = |texts: &[String]| {
             label.is_some_and(|label| texts.iter().any(|text| text == label))
                 || values.any(|value| texts.iter().any(|text| value.text_is(text)))

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::credential::TokenHash;
+use crate::scope::Scope;
 use crate::time::UnixMillis;
 
 /// The number of a user in the database.
@@ -53,6 +54,8 @@ pub struct User {
     pub name: String,
     /// What the user may do.
     pub role: Role,
+    /// Where; `None`: everywhere.
+    pub scope: Option<Scope>,
     /// The password's hash in PHC form (argon2id).
     pub password_hash: String,
     /// When the user was made.
@@ -84,6 +87,8 @@ pub struct Session {
     pub user_name: String,
     /// What that user may do now.
     pub role: Role,
+    /// Where; `None`: everywhere.
+    pub scope: Option<Scope>,
     /// SHA-256 of the CSRF token that goes with it.
     pub csrf_hash: TokenHash,
     /// When it began.

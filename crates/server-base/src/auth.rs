@@ -12,5 +12,6 @@ mod throttle;
 pub use access::Access;
 pub use origin::is_foreign;
 pub use password::{HashError, Hashing, Passwords, Verdict, hash as hash_password};
+pub use routes::scope::{scope_from_api, scope_to_api};
 pub use session::{COOKIE, CSRF_HEADER, Presented, SessionSecret};
 pub use throttle::LoginThrottle;

@@ -1,6 +1,6 @@
 //! People who sign in. Hashing and checking passwords is the control plane's; their sessions are in [`crate::sessions`].
 
-use model::{Role, TokenHash, UnixMillis, User, UserId};
+use model::{Role, Scope, TokenHash, UnixMillis, User, UserId};
 use serde_json::{Value, json};
 
 use crate::answers;
@@ -20,6 +20,8 @@ pub struct NewUser {
     pub name: String,
     /// What the user may do.
     pub role: Role,
+    /// Where; `None`: everywhere. With a scope, the role is at most operator.
+    pub scope: Option<Scope>,
     /// The password's hash in PHC form.
     pub password_hash: String,
     /// When.
@@ -31,6 +33,8 @@ pub struct NewUser {
 pub struct UserChange {
     /// What the user may do.
     pub role: Option<Role>,
+    /// Where; `Some(None)`: everywhere. With a scope, the role is at most operator.
+    pub scope: Option<Option<Scope>>,
     /// Whether the user may not sign in. The sessions of one who is disabled end.
     pub disabled: Option<bool>,
     /// The password's hash in PHC form. The user's sessions end.
@@ -39,7 +43,7 @@ pub struct UserChange {
     pub keep_session: Option<TokenHash>,
 }
 
-const COLUMNS: &str = "id, name, role, password_hash, created_at, disabled_at, version";
+const COLUMNS: &str = "id, name, role, password_hash, created_at, disabled_at, version, scope";
 
 /// Matches the name under which the user `?1`, or one of the user's API tokens, is recorded as an author.
 const BY_USER: &str =
@@ -89,14 +93,15 @@ impl Store {
     /// Makes a user. Durable. [`StoreError::Exists`] when the name is taken.
     pub async fn create_user(&self, new: NewUser, entry: AuditEntry) -> Result<User, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
+            let (role, scope) = (Scope::cap(new.role, new.scope.as_ref()), scope_text(new.scope.as_ref()));
             let made = db
                 .conn
                 .query_row(
                     &format!(
-                        "INSERT INTO account (name, role, password_hash, created_at) VALUES (?1, ?2, ?3, ?4)
-                         ON CONFLICT DO NOTHING RETURNING {COLUMNS}"
+                        "INSERT INTO account (name, role, password_hash, created_at, scope)
+                         VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING RETURNING {COLUMNS}"
                     ),
-                    (&new.name, new.role.as_str(), &new.password_hash, new.created_at.0),
+                    (&new.name, role.as_str(), &new.password_hash, new.created_at.0, scope),
                     |row| Ok(user(row)),
                 )
                 .optional()?
@@ -139,7 +144,7 @@ impl Store {
             expected.check(before.version, "the user")?;
             let after = apply(db, &before, &change, entry.at)?;
             end_sessions(db, &after, &change)?;
-            if after.disabled_at.is_some() || after.role < Role::Operator {
+            if after.disabled_at.is_some() || after.role < Role::Operator || after.scope.is_some() {
                 revoke_join_tokens(db, &name, &entry)?;
             }
             let mut told_after = told(&after);
@@ -177,27 +182,31 @@ impl Store {
 }
 
 fn apply(db: &Db<'_>, before: &User, change: &UserChange, now: UnixMillis) -> Result<User, StoreError> {
-    let UserChange { role, disabled, password_hash, keep_session: _ } = change;
+    let UserChange { role, scope, disabled, password_hash, keep_session: _ } = change;
     let disabled_at = match disabled {
         Some(true) => before.disabled_at.or(Some(now)),
         Some(false) => None,
         None => before.disabled_at,
     };
+    let scope = scope.as_ref().unwrap_or(&before.scope).clone();
     let after = User {
-        role: role.unwrap_or(before.role),
+        role: Scope::cap(role.unwrap_or(before.role), scope.as_ref()),
+        scope,
         disabled_at,
         password_hash: password_hash.as_ref().unwrap_or(&before.password_hash).clone(),
         version: before.version + 1,
         ..before.clone()
     };
     db.conn.execute(
-        "UPDATE account SET role = ?2, disabled_at = ?3, password_hash = ?4, version = ?5 WHERE id = ?1",
+        "UPDATE account SET role = ?2, disabled_at = ?3, password_hash = ?4, version = ?5, scope = ?6
+         WHERE id = ?1",
         (
             after.id.0,
             after.role.as_str(),
             after.disabled_at.map(|at| at.0),
             &after.password_hash,
             value::signed(after.version),
+            scope_text(after.scope.as_ref()),
         ),
     )?;
     an_admin_is_left(db.conn)?;
@@ -241,7 +250,20 @@ fn an_admin_is_left(conn: &Connection) -> Result<(), StoreError> {
 
 /// What the audit trail says of a user.
 fn told(user: &User) -> Value {
-    json!({ "role": user.role.as_str(), "disabled": user.disabled_at.is_some() })
+    let mut told = json!({ "role": user.role.as_str(), "disabled": user.disabled_at.is_some() });
+    if let Some(scope) = &user.scope {
+        told["scope"] = json!(scope);
+    }
+    told
+}
+
+pub(crate) fn scope_text(scope: Option<&Scope>) -> Option<String> {
+    scope.map(|scope| json!(scope).to_string())
+}
+
+/// Reads a `scope` column. One that cannot be read is an error, because no scope means everywhere.
+pub(crate) fn scope(text: Option<String>) -> Result<Option<Scope>, StoreError> {
+    text.map(|text| serde_json::from_str(&text).map_err(|_| StoreError::Corrupt("scope"))).transpose()
 }
 
 pub(crate) fn role(text: &str) -> Result<Role, StoreError> {
@@ -258,6 +280,7 @@ fn user(row: &Row<'_>) -> Result<User, StoreError> {
         id: UserId(row.get(0)?),
         name: row.get(1)?,
         role: role(&row.get::<_, String>(2)?)?,
+        scope: scope(row.get(7)?)?,
         password_hash: row.get(3)?,
         created_at: value::millis(row, 4)?,
         disabled_at: value::optional_millis(row, 5)?,

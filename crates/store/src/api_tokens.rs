@@ -1,9 +1,9 @@
 //! API tokens: programs that call the API. The text is known only to whom it was shown.
 
-use model::{ApiToken, ApiTokenId, Role, TokenHash, UnixMillis};
+use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis};
 use serde_json::{Value, json};
 
-use crate::accounts::role;
+use crate::accounts::{role, scope, scope_text};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension, Row};
@@ -18,6 +18,8 @@ pub struct NewApiToken {
     pub label: String,
     /// What it may do at most.
     pub role: Role,
+    /// Where at most; `None`: wherever its owner's role applies.
+    pub scope: Option<Scope>,
     /// The user that it belongs to.
     pub owner: String,
     /// The hash of its text.
@@ -35,10 +37,12 @@ pub struct ApiAccess {
     pub token: ApiToken,
     /// The lesser of its role and its owner's.
     pub role: Role,
+    /// What its scope and its owner's both allow; `None`: everywhere.
+    pub scope: Option<Scope>,
 }
 
 const COLUMNS: &str =
-    "t.id, t.label, t.role, t.created_by, t.created_at, t.expires_at, t.revoked_at, t.last_used_at";
+    "t.id, t.label, t.role, t.created_by, t.created_at, t.expires_at, t.revoked_at, t.last_used_at, t.scope";
 
 impl Store {
     /// Makes a token; the entry tells what it is, the number is added here. Durable. [`StoreError::Missing`] when
@@ -52,16 +56,17 @@ impl Store {
             let id = db
                 .conn
                 .query_row(
-                    "INSERT INTO api_token (label, role, sha256, created_by, created_at, expires_at)
-                     SELECT ?1, ?2, ?3, name, ?5, ?6 FROM account WHERE name = ?4 AND disabled_at IS NULL
+                    "INSERT INTO api_token (label, role, sha256, created_by, created_at, expires_at, scope)
+                     SELECT ?1, ?2, ?3, name, ?5, ?6, ?7 FROM account WHERE name = ?4 AND disabled_at IS NULL
                      RETURNING id",
                     (
                         &new.label,
-                        new.role.as_str(),
+                        Scope::cap(new.role, new.scope.as_ref()).as_str(),
                         new.hash.0,
                         &new.owner,
                         new.created_at.0,
                         new.expires_at.map(|at| at.0),
+                        scope_text(new.scope.as_ref()),
                     ),
                     |row| row.get::<_, i64>(0),
                 )
@@ -83,16 +88,17 @@ impl Store {
     ) -> Result<Option<ApiAccess>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
-                "SELECT {COLUMNS}, a.role FROM api_token t JOIN account a ON a.name = t.created_by
+                "SELECT {COLUMNS}, a.role, a.scope FROM api_token t JOIN account a ON a.name = t.created_by
                  WHERE t.sha256 = ?1 AND t.revoked_at IS NULL AND (t.expires_at IS NULL OR t.expires_at > ?2)
                  AND a.disabled_at IS NULL",
             ))?;
             let found = statement
-                .query_row((hash.0, now.0), |row| Ok((from_row(row), row.get::<_, String>(8)?)))
+                .query_row((hash.0, now.0), |row| Ok((from_row(row), row.get::<_, String>(9)?, row.get(10)?)))
                 .optional()?;
-            let Some((token, owner)) = found else { return Ok(None) };
+            let Some((token, owner, owner_scope)) = found else { return Ok(None) };
             let (token, owner) = (token?, role(&owner)?);
-            Ok(Some(ApiAccess { role: token.role.min(owner), token }))
+            let scope = Scope::intersection(token.scope.as_ref(), scope(owner_scope)?.as_ref());
+            Ok(Some(ApiAccess { role: token.role.min(owner), scope, token }))
         })
         .await
     }
@@ -175,6 +181,7 @@ fn from_row(row: &Row<'_>) -> Result<ApiToken, StoreError> {
         id: ApiTokenId(row.get(0)?),
         label: row.get(1)?,
         role: role(&row.get::<_, String>(2)?)?,
+        scope: scope(row.get(8)?)?,
         owner: row.get(3)?,
         created_at: value::millis(row, 4)?,
         expires_at: value::optional_millis(row, 5)?,

@@ -2,7 +2,7 @@
 
 use model::{Session, TokenHash, UnixMillis, UserId};
 
-use crate::accounts::role;
+use crate::accounts::{role, scope};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{OptionalExtension, Row};
@@ -53,7 +53,7 @@ impl Store {
     pub async fn session(&self, hash: TokenHash, now: UnixMillis) -> Result<Option<Session>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at
+                "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at, a.scope
                  FROM session s JOIN account a ON a.id = s.account_id
                  WHERE s.sha256 = ?1 AND s.expires_at > ?2 AND a.disabled_at IS NULL",
             )?;
@@ -89,6 +89,7 @@ fn session(hash: TokenHash, row: &Row<'_>) -> Result<Session, StoreError> {
         user: UserId(row.get(0)?),
         user_name: row.get(1)?,
         role: role(&row.get::<_, String>(2)?)?,
+        scope: scope(row.get(6)?)?,
         csrf_hash: value::hash(row, 3)?,
         created_at: value::millis(row, 4)?,
         expires_at: value::millis(row, 5)?,

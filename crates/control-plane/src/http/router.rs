@@ -16,7 +16,7 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-use super::{Context, console, health, metrics};
+use super::{Context, console, health, metrics, scopes};
 
 /// No answer takes longer, except a stream.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,6 +70,7 @@ pub(crate) fn router(context: Context) -> Router {
         .fallback(console::serve)
         .layer(CompressionLayer::new().compress_when(worth_it))
         .merge(of_leader(bulk))
+        .layer(middleware::from_fn_with_state(context.clone(), scopes::gate))
         .layer(middleware::from_fn(headers::secure))
         .with_state(context)
 }

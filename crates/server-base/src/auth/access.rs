@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{ApiTokenText, Session, UnixMillis};
+use model::{ApiTokenText, Scope, Session, UnixMillis};
 use store::{ApiAccess, Store, StoreError};
 
 use super::session::Presented;
@@ -20,6 +20,14 @@ pub enum Access {
 }
 
 impl Access {
+    /// Where its role applies; `None`: everywhere.
+    pub const fn scope(&self) -> Option<&Scope> {
+        match self {
+            Self::Person(session) => session.scope.as_ref(),
+            Self::Program(access) => access.scope.as_ref(),
+        }
+    }
+
     /// What was shown, if it opens anything at `now`.
     pub async fn of(
         store: &Store,
@@ -35,7 +43,7 @@ impl Access {
             return Ok(None);
         }
         let access = store.api_access(secret.hash(), now).await?;
-        if let Some(ApiAccess { token, role: _ }) = &access
+        if let Some(ApiAccess { token, .. }) = &access
             && token.last_used_at.is_none_or(|at| now.since(at) >= NOTED)
             && let Err(error) = store.touch_api_token(token.id, now).await
         {

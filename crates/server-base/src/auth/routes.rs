@@ -2,6 +2,7 @@
 
 mod api_tokens;
 mod passwords;
+pub(super) mod scope;
 mod session;
 mod users;
 
@@ -14,6 +15,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(session::log_in, session::show, session::log_out))
         .routes(routes!(session::change_password))
+        .routes(routes!(scope::show))
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::show, users::change, users::delete))
         .routes(routes!(users::created_access))

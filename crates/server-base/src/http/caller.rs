@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
-use model::{ApiToken, Role, Session, UserId};
+use model::{ApiToken, Labels, Role, Scope, Session, UserId};
 use store::{Actor, ActorKind, AuditEntry};
 
 use super::client_address::Client;
@@ -24,7 +24,46 @@ pub struct Caller {
     address: IpAddr,
 }
 
+/// In a request's extensions: the route's rule admits callers that have a scope. Without it they are refused.
+#[derive(Debug, Clone, Copy)]
+pub struct ScopesAdmitted;
+
 impl Caller {
+    /// Where the caller's role applies; `None`: everywhere.
+    pub const fn scope(&self) -> Option<&Scope> {
+        self.access.scope()
+    }
+
+    /// Whether the caller's role applies to a project.
+    pub fn sees_project(&self, name: &str) -> bool {
+        self.scope().is_none_or(|scope| scope.allows_project(name))
+    }
+
+    /// Whether it applies to a configuration.
+    pub fn sees_config(&self, name: &str) -> bool {
+        self.scope().is_none_or(|scope| scope.allows_config(name))
+    }
+
+    /// Whether it applies to a host with these labels.
+    pub fn sees_host(&self, labels: &Labels) -> bool {
+        self.scope().is_none_or(|scope| scope.allows_host(labels))
+    }
+
+    /// Whether it applies to an agent with these labels.
+    pub fn sees_agent(&self, labels: &Labels) -> bool {
+        self.scope().is_none_or(|scope| scope.allows_agent(labels))
+    }
+
+    /// Refuses a caller that has a scope. `what` is the subject of the message.
+    pub fn require_unscoped(&self, what: &str) -> Result<(), ApiError> {
+        match self.scope() {
+            None => Ok(()),
+            Some(_) => Err(ApiError::forbidden(format!(
+                "{what} requires a role without a scope; `muster whoami` shows your scope"
+            ))),
+        }
+    }
+
     /// What the caller may do.
     pub const fn role(&self) -> Role {
         match &self.access {
@@ -160,6 +199,9 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
             return Err(ApiError::foreign());
         }
         let caller = Self { access, presented, address: address.ip() };
+        if parts.extensions.get::<ScopesAdmitted>().is_none() {
+            caller.require_unscoped("this")?;
+        }
         parts.extensions.insert(caller.clone());
         Ok(caller)
     }

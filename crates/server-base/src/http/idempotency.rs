@@ -77,7 +77,9 @@ async fn keyed(context: &Context, request: Request) -> Result<Keyed, ApiError> {
     };
     let actor = actor_of(caller.user_id(), caller.api_token().map(|token| token.id), caller.role());
     let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
-    let hash = fingerprint(target, &parts.headers, &body);
+    // An answer that was given within another scope is not repeated.
+    let scope = caller.scope().map(|scope| serde_json::json!(scope).to_string()).unwrap_or_default();
+    let hash = fingerprint(&format!("{target}{scope}"), &parts.headers, &body);
     let request = Request::from_parts(parts, Body::from(body));
     Ok(Keyed::Known(KeyedRequest { actor, key, hash }, request))
 }

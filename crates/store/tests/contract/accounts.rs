@@ -6,7 +6,13 @@ use store::{AuditEntry, Expected, NewSession, NewUser, SealedSecret, Store, Stor
 use super::world::{NOW, entry, open};
 
 pub(crate) async fn user(store: &Store, name: &str, role: Role) -> User {
-    let new = NewUser { name: name.into(), role, password_hash: "$argon2id$x".into(), created_at: NOW };
+    let new = NewUser {
+        name: name.into(),
+        role,
+        scope: None,
+        password_hash: "$argon2id$x".into(),
+        created_at: NOW,
+    };
     store.create_user(new, entry()).await.unwrap()
 }
 
@@ -40,8 +46,13 @@ async fn a_user_has_one_name() {
     let admin = user(&world.store, "admin", Role::Admin).await;
     assert_eq!(world.store.user_by_name("admin").await.unwrap(), Some(admin.clone()));
     assert_eq!(world.store.user_by_name("Admin").await.unwrap(), None);
-    let again =
-        NewUser { name: "admin".into(), role: Role::Viewer, password_hash: String::new(), created_at: NOW };
+    let again = NewUser {
+        name: "admin".into(),
+        role: Role::Viewer,
+        scope: None,
+        password_hash: String::new(),
+        created_at: NOW,
+    };
     assert!(matches!(world.store.create_user(again, entry()).await, Err(StoreError::Exists(_))));
     assert_eq!(world.store.users().await.unwrap(), [admin]);
 }

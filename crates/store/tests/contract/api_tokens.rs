@@ -8,7 +8,15 @@ use super::world::{NOW, entry, entry_at, open};
 
 fn new(label: &str, role: Role, owner: &str) -> NewApiToken {
     let hash = TokenHash::of(label);
-    NewApiToken { label: label.into(), role, owner: owner.into(), hash, created_at: NOW, expires_at: None }
+    NewApiToken {
+        label: label.into(),
+        role,
+        scope: None,
+        owner: owner.into(),
+        hash,
+        created_at: NOW,
+        expires_at: None,
+    }
 }
 
 async fn made(store: &Store, label: &str, role: Role, owner: &str) -> ApiToken {

@@ -54,6 +54,7 @@ async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_bot
         (4, "ann", "user", "user"),
     ] {
         let new = store::NewUser {
+            scope: None,
             name: format!("u{at}"),
             role: Role::Admin,
             password_hash: String::new(),

@@ -1,12 +1,14 @@
 //! /api/v1/api-tokens: tokens for programs that call this API. Everybody has own ones, administrators see all.
 
-use api::api_tokens::{ApiToken, ApiTokenList, CreatedApiToken, NewApiToken};
+use api::api_tokens::ApiToken;
+use api::scopes::{CreatedScopedApiToken, NewScopedApiToken, ScopedApiToken, ScopedApiTokenList};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::{ApiTokenId, ApiTokenText, Role};
 use serde_json::json;
 
+use super::scope::{check_role, scope_from_api, scope_to_api};
 use super::users::role;
 use crate::clock::parse_duration;
 use crate::clock::{self, rfc3339};
@@ -17,33 +19,40 @@ use crate::http::request::{Body, PathPart, label};
 
 /// Lists the caller's API tokens, or all tokens for administrators.
 #[utoipa::path(get, path = "/api-tokens", operation_id = "list_api_tokens", tag = "access",
-    responses((status = OK, description = "The tokens, newest first.", body = ApiTokenList)))]
+    responses((status = OK, description = "The tokens, newest first.", body = ScopedApiTokenList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     caller: Caller,
-) -> Result<Json<ApiTokenList>, ApiError> {
+) -> Result<Json<ScopedApiTokenList>, ApiError> {
     let owner = (caller.role() < Role::Admin).then(|| caller.user_name().to_owned());
-    let tokens = context.store.api_tokens(owner).await?;
-    Ok(Json(ApiTokenList { items: tokens.into_iter().map(item).collect() }))
+    let mut tokens = context.store.api_tokens(owner).await?;
+    tokens.retain(|token| is_visible(&caller, token));
+    Ok(Json(ScopedApiTokenList { items: tokens.into_iter().map(item).collect() }))
 }
 
-/// Creates an API token with at most the caller's role. Requires a login session, not an API token.
+/// Creates an API token with at most the caller's role and scope. Requires a login session, not an API token.
 #[utoipa::path(post, path = "/api-tokens", operation_id = "create_api_token", tag = "access",
-    request_body = NewApiToken,
+    request_body = NewScopedApiToken,
     responses((status = CREATED, description = "The token and its secret, which is shown only once.",
-        body = CreatedApiToken)))]
+        body = CreatedScopedApiToken)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
-    Body(new): Body<NewApiToken>,
-) -> Result<(StatusCode, Json<CreatedApiToken>), ApiError> {
+    Body(new): Body<NewScopedApiToken>,
+) -> Result<(StatusCode, Json<CreatedScopedApiToken>), ApiError> {
     caller.require_person()?;
-    let NewApiToken { label: wanted, role: wanted_role, expires_in } = new;
+    let NewScopedApiToken { label: wanted, role: wanted_role, expires_in, scope, .. } = new;
     let (label, role) = (label("label", &wanted)?, role("role", &wanted_role)?);
     if role > caller.role() {
         let detail = format!("a token's role cannot exceed that of its creator ({})", caller.role());
         return Err(ApiError::unprocessable(Some("role".to_owned()), detail));
     }
+    let scope = scope.as_ref().map(scope_from_api).transpose()?.or_else(|| caller.scope().cloned());
+    if caller.scope().zip(scope.as_ref()).is_some_and(|(own, wanted)| !own.contains(wanted)) {
+        let detail = "a token's scope cannot exceed that of its creator; `muster whoami` shows yours";
+        return Err(ApiError::unprocessable(Some("scope".to_owned()), detail));
+    }
+    check_role(role, scope.as_ref())?;
     let life = expires_in.map(|text| {
         parse_duration(&text).filter(|life| !life.is_zero()).ok_or_else(|| {
             let detail = "expires_in must be a duration such as 90s, 15m, 12h or 90d";
@@ -55,14 +64,20 @@ pub(super) async fn create(
     let text = text.map_err(|error| ApiError::internal(&error))?;
     let expires_at = life.map(|life| created_at.after(life));
     let owner = caller.user_name().to_owned();
-    let told = json!({
+    let mut told = json!({
         "label": label, "role": role.as_str(), "owner": owner, "expires_at": expires_at.map(rfc3339),
     });
+    if let Some(scope) = &scope {
+        told["scope"] = json!(scope);
+    }
     let entry = caller.entry("api-token.create", "api-token").with(None, Some(told));
-    let new = store::NewApiToken { label, role, owner, hash: text.hash(), created_at, expires_at };
+    let new = store::NewApiToken { label, role, scope, owner, hash: text.hash(), created_at, expires_at };
     let token = context.store.create_api_token(new, entry).await?;
     tracing::info!(token = token.id.0, by = %caller.name(), "API token {} created", token.id);
-    Ok((StatusCode::CREATED, Json(CreatedApiToken { item: item(token), token: text.as_str().to_owned() })))
+    Ok((
+        StatusCode::CREATED,
+        Json(CreatedScopedApiToken { item: item(token), token: text.as_str().to_owned() }),
+    ))
 }
 
 /// Revokes an API token immediately. Only administrators can revoke other users' tokens.
@@ -78,8 +93,7 @@ pub(super) async fn revoke(
     let id = ApiTokenId(number);
     let token = context.store.api_token(id).await?;
     // Another's token is as good as none to whoever may not see it.
-    let may = |token: &model::ApiToken| caller.role() >= Role::Admin || token.owner == caller.user_name();
-    if !token.is_some_and(|token| may(&token)) {
+    if !token.is_some_and(|token| is_visible(&caller, &token)) {
         return Err(ApiError::not_found(format!("there is no API token {id}")));
     }
     context.store.revoke_api_token(id, caller.entry("api-token.revoke", "api-token")).await?;
@@ -88,9 +102,18 @@ pub(super) async fn revoke(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn item(token: model::ApiToken) -> ApiToken {
-    let model::ApiToken { id, label, role, owner, created_at, expires_at, revoked_at, last_used_at } = token;
-    ApiToken {
+/// A token with a scope sees no other token of its owner, which may be for another team.
+fn is_visible(caller: &Caller, token: &model::ApiToken) -> bool {
+    match caller.api_token().filter(|own| own.scope.is_some()) {
+        Some(own) => own.id == token.id,
+        None => caller.role() >= Role::Admin || token.owner == caller.user_name(),
+    }
+}
+
+fn item(token: model::ApiToken) -> ScopedApiToken {
+    let model::ApiToken { id, label, role, scope, owner, created_at, expires_at, revoked_at, last_used_at } =
+        token;
+    let mut item = ScopedApiToken::from(ApiToken {
         id: id.to_string(),
         label,
         role: role.as_str().to_owned(),
@@ -99,5 +122,7 @@ fn item(token: model::ApiToken) -> ApiToken {
         expires_at: expires_at.map(rfc3339),
         revoked_at: revoked_at.map(rfc3339),
         last_used_at: last_used_at.map(rfc3339),
-    }
+    });
+    item.scope = scope.as_ref().map(scope_to_api);
+    item
 }

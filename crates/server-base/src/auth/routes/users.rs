@@ -1,8 +1,7 @@
 //! /api/v1/users: who may sign in. For administrators.
 
-use api::users::{
-    Account, AccountChange, AccountList, CreatedAccess, CreatedAccessList, NewAccount, NewPassword,
-};
+use api::scopes::{NewScopedAccount, ScopedAccount, ScopedAccountChange, ScopedAccountList};
+use api::users::{Account, CreatedAccess, CreatedAccessList, NewPassword};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -11,6 +10,7 @@ use store::{NewUser, StoreError, UserChange};
 use zeroize::Zeroizing;
 
 use super::passwords::{generated, hashed};
+use super::scope::{check_role, scope_from_api, scope_to_api};
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
@@ -20,43 +20,44 @@ use crate::http::version::{IfMatch, Tagged};
 
 /// Lists users. Requires the admin role.
 #[utoipa::path(get, path = "/users", operation_id = "list_users", tag = "access",
-    responses((status = OK, description = "All users, sorted by name.", body = AccountList)))]
+    responses((status = OK, description = "All users, sorted by name.", body = ScopedAccountList)))]
 pub(super) async fn list(
     State(context): State<Context>,
     caller: Caller,
-) -> Result<Json<AccountList>, ApiError> {
+) -> Result<Json<ScopedAccountList>, ApiError> {
     caller.require(Role::Admin)?;
     let users = context.store.users().await?;
-    Ok(Json(AccountList { items: users.into_iter().map(|user| account(user, None)).collect() }))
+    Ok(Json(ScopedAccountList { items: users.into_iter().map(|user| account(user, None)).collect() }))
 }
 
 /// Shows a user. Requires the admin role.
 #[utoipa::path(get, path = "/users/{name}", operation_id = "show_user", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
-    responses((status = OK, description = "The user, with its version as ETag.", body = Account)))]
+    responses((status = OK, description = "The user, with its version as ETag.", body = ScopedAccount)))]
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
     PathPart(name): PathPart,
-) -> Result<Tagged<Json<Account>>, ApiError> {
+) -> Result<Tagged<Json<ScopedAccount>>, ApiError> {
     caller.require(Role::Admin)?;
     let user = context.store.user_by_name(name).await?.ok_or_else(unknown)?;
     Ok(Tagged(user.version, Json(account(user, None))))
 }
 
 /// Creates a user. Requires an admin login session.
-#[utoipa::path(post, path = "/users", operation_id = "create_user", tag = "access", request_body = NewAccount,
+#[utoipa::path(post, path = "/users", operation_id = "create_user", tag = "access", request_body = NewScopedAccount,
     responses((status = CREATED, description = "The user. A generated password is shown only once.",
-        body = Account)))]
+        body = ScopedAccount)))]
 pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
-    Body(new): Body<NewAccount>,
-) -> Result<(StatusCode, Tagged<Json<Account>>), ApiError> {
+    Body(new): Body<NewScopedAccount>,
+) -> Result<(StatusCode, Tagged<Json<ScopedAccount>>), ApiError> {
     caller.require(Role::Admin)?;
     caller.require_person()?;
-    let NewAccount { name, role: wanted, password } = new;
-    let role = role("role", &wanted)?;
+    let NewScopedAccount { name, role: wanted, password, scope, .. } = new;
+    let (role, scope) = (role("role", &wanted)?, scope.as_ref().map(scope_from_api).transpose()?);
+    check_role(role, scope.as_ref())?;
     if !model::name::is_user_name(&name) {
         let detail = "name must have 1 to 63 characters of a-z, 0-9, dot, underscore, @ and hyphen, \
             and begin with a letter or digit";
@@ -67,7 +68,7 @@ pub(super) async fn create(
         None => generated(&context).await.map(|(password, hash)| (Some(password), hash))?,
     };
     let entry = caller.entry("user.create", format!("user/{name}"));
-    let new = NewUser { name, role, password_hash, created_at: clock::now() };
+    let new = NewUser { name, role, scope, password_hash, created_at: clock::now() };
     let user = context.store.create_user(new, entry).await?;
     tracing::info!(user = %user.name, by = %caller.name(), "user {} created", user.name);
     Ok((StatusCode::CREATED, Tagged(user.version, Json(account(user, shown)))))
@@ -75,23 +76,30 @@ pub(super) async fn create(
 
 /// Updates a user. Requires an admin login session; an API token can only disable.
 #[utoipa::path(patch, path = "/users/{name}", operation_id = "change_user", tag = "access",
-    request_body = AccountChange,
+    request_body = ScopedAccountChange,
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = OK, description = "The user. A generated password is shown only once.",
-        body = Account)))]
+        body = ScopedAccount)))]
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
     PathPart(name): PathPart,
     IfMatch(expected): IfMatch,
-    Body(change): Body<AccountChange>,
-) -> Result<Tagged<Json<Account>>, ApiError> {
+    Body(change): Body<ScopedAccountChange>,
+) -> Result<Tagged<Json<ScopedAccount>>, ApiError> {
     caller.require(Role::Admin)?;
-    let AccountChange { role: wanted, disabled, password } = change;
-    if wanted.is_some() || password.is_some() || disabled == Some(false) {
+    let ScopedAccountChange { role: wanted, disabled, password, scope, unscoped, .. } = change;
+    if unscoped && scope.is_some() {
+        return Err(ApiError::unprocessable(Some("scope".to_owned()), "give either scope or unscoped"));
+    }
+    let scope = scope.as_ref().map(scope_from_api).transpose()?.map(Some).or(unscoped.then_some(None));
+    if wanted.is_some() || scope.is_some() || password.is_some() || disabled == Some(false) {
         caller.require_person()?;
     }
     let role = wanted.map(|wanted| role("role", &wanted)).transpose()?;
+    if let Some(before) = context.store.user_by_name(&name).await? {
+        check_role(role.unwrap_or(before.role), scope.as_ref().unwrap_or(&before.scope).as_ref())?;
+    }
     let (shown, password_hash) = match password {
         None | Some(NewPassword::Make(false)) => (None, None),
         Some(NewPassword::Make(true)) => {
@@ -102,7 +110,7 @@ pub(super) async fn change(
         }
     };
     let entry = caller.entry("user.change", format!("user/{name}"));
-    let change = UserChange { role, disabled, password_hash, keep_session: None };
+    let change = UserChange { role, scope, disabled, password_hash, keep_session: None };
     let changed = context.store.change_user(name, change, expected, entry).await;
     let user = changed.map_err(or_unknown)?;
     context.access_was_taken();
@@ -167,13 +175,15 @@ pub(super) fn role(field: &str, text: &str) -> Result<Role, ApiError> {
     text.parse().map_err(unprocessable)
 }
 
-fn account(user: User, password: Option<String>) -> Account {
-    let User { id: _, name, role, password_hash: _, created_at, disabled_at, version: _ } = user;
-    Account {
+fn account(user: User, password: Option<String>) -> ScopedAccount {
+    let User { id: _, name, role, scope, password_hash: _, created_at, disabled_at, version: _ } = user;
+    let mut account = ScopedAccount::from(Account {
         name,
         role: role.as_str().to_owned(),
         created_at: rfc3339(created_at),
         disabled: disabled_at.is_some(),
         password,
-    }
+    });
+    account.scope = scope.as_ref().map(scope_to_api);
+    account
 }

@@ -1,0 +1,71 @@
+//! The gate that every request passes. It looks up the route's rule and admits callers that have a scope only as the
+//! rule says. Without that admission, `Caller` refuses them, so a route without a rule is closed to them.
+
+mod objects;
+mod rules;
+
+use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
+use axum::http::Method;
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
+use server_base::http::caller::{Caller, ScopesAdmitted};
+use server_base::http::openapi::BASE;
+use server_base::http::problem::ApiError;
+
+use super::Context;
+use objects::Object;
+
+/// What a caller that has a scope may do on a route. The handler checks the role in any case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Rule {
+    /// Nothing: the route concerns the whole installation.
+    Unscoped,
+    /// Everything: the route concerns only the caller, or nothing that is stored.
+    Open,
+    /// The first path parameter names an object, which must be in the scope. Any other looks absent.
+    Own(Object),
+    /// The handler filters its response and checks its request with `Caller::scope`.
+    Filtered,
+}
+
+fn rule(method: &str, route: &str) -> Option<Rule> {
+    let route = route.strip_prefix(BASE).unwrap_or(route);
+    let applies = |methods: &str| methods.split(' ').any(|it| it == method);
+    rules::RULES.iter().find(|(methods, path, _)| *path == route && applies(methods)).map(|(.., rule)| *rule)
+}
+
+/// Whether a route, written as in the OpenAPI document, has a rule for callers that have a scope.
+pub fn has_scope_rule(method: &str, route: &str) -> bool {
+    rule(method, route).is_some()
+}
+
+pub(super) async fn gate(
+    State(context): State<Context>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let (mut parts, body) = request.into_parts();
+    let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
+    let route = parts.extensions.get::<MatchedPath>();
+    let rule = route.and_then(|route| rule(method, route.as_str())).unwrap_or(Rule::Unscoped);
+    if rule != Rule::Unscoped {
+        parts.extensions.insert(ScopesAdmitted);
+    }
+    if let Rule::Own(object) = rule {
+        require_own(&context, &mut parts, object).await?;
+    }
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+async fn require_own(context: &Context, parts: &mut Parts, object: Object) -> Result<(), ApiError> {
+    let caller = Caller::from_request_parts(parts, &context.base).await?;
+    let Some(scope) = caller.scope() else { return Ok(()) };
+    let parameters = RawPathParams::from_request_parts(parts, &()).await.ok();
+    let name = parameters.as_ref().and_then(|it| it.iter().next()).map_or("", |(_, value)| value);
+    if object.is_in(scope, name, context).await? {
+        return Ok(());
+    }
+    let name: String = name.chars().take(128).collect();
+    Err(ApiError::not_found(format!("there is no {} {name} in your scope", object.noun())))
+}

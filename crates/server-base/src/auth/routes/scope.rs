@@ -1,0 +1,43 @@
+//! /api/v1/session/scope, and scopes in request and response bodies.
+
+use api::scopes::SessionScope;
+use axum::Json;
+use model::{Role, Scope};
+
+use crate::http::caller::Caller;
+use crate::http::problem::ApiError;
+
+/// Shows where the caller's role applies.
+#[utoipa::path(get, path = "/session/scope", operation_id = "show_session_scope", tag = "access",
+    responses((status = OK, description = "The caller's scope.", body = SessionScope)))]
+pub(super) async fn show(caller: Caller) -> Json<SessionScope> {
+    let mut answer = SessionScope::default();
+    answer.scope = caller.scope().map(scope_to_api);
+    Json(answer)
+}
+
+/// A scope as the API shows it.
+pub fn scope_to_api(scope: &Scope) -> api::scopes::Scope {
+    fn texts<'s, T: Clone + Into<String> + 's>(set: impl IntoIterator<Item = &'s T>) -> Vec<String> {
+        set.into_iter().cloned().map(Into::into).collect()
+    }
+    let mut shown = api::scopes::Scope::default();
+    (shown.projects, shown.hosts) = (texts(&scope.projects), texts(&scope.hosts));
+    (shown.agents, shown.configs) = (texts(&scope.agents), texts(&scope.configs));
+    shown
+}
+
+/// Reads the field `scope` of a body.
+pub fn scope_from_api(scope: &api::scopes::Scope) -> Result<Scope, ApiError> {
+    Scope::parse(&scope.projects, &scope.hosts, &scope.agents, &scope.configs)
+        .map_err(|error| ApiError::unprocessable(Some("scope".to_owned()), error.to_string()))
+}
+
+/// Refuses a role that cannot be held within a scope.
+pub(super) fn check_role(role: Role, scope: Option<&Scope>) -> Result<(), ApiError> {
+    if Scope::cap(role, scope) == role {
+        return Ok(());
+    }
+    let detail = "the admin role cannot have a scope; use operator or viewer, or remove the scope";
+    Err(ApiError::unprocessable(Some("role".to_owned()), detail))
+}
