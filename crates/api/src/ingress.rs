@@ -1,8 +1,15 @@
 //! /api/v1/domains and /api/v1/ingress: domains of services, their certificates and the ingress hosts.
 
+mod dns;
+mod rules;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use self::dns::{DnsProvider, DnsProviderState, NewDnsProvider};
+pub use self::rules::{
+    BasicAuthUser, DomainRules, DomainRulesChange, DomainRulesList, ForwardAuth, NewDomainWithRules,
+};
 use crate::states;
 
 /// Response of `GET /domains`.

@@ -7,6 +7,7 @@ mod net;
 mod overrides;
 mod registry;
 mod replica;
+mod rules;
 mod section;
 mod takeover;
 mod volume;
@@ -26,6 +27,7 @@ pub use replica::{
     Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountOptions, MountSource,
     Pull, ReplicaSpec, Resources, Restart, RestartPolicy, Security, Stop, Ulimit, UpdateOrder,
 };
+pub use rules::{AccessRules, ForwardAuth};
 pub use section::{Section, SectionHashes};
 pub use takeover::{Original, Takeover};
 pub use volume::{Upload, VolumeKind, VolumeOrigin, is_sha256, volume_kind};

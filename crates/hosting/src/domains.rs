@@ -3,8 +3,10 @@
 
 mod certificates;
 pub(crate) mod conflicts;
+mod dns01;
 mod renewal;
 pub(crate) mod routes;
+mod rules;
 mod settings;
 mod snapshot;
 mod views;
@@ -14,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host_proto::id::{CertificateId, HostId, ProjectId, ReplicaId};
+use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use model::UnixMillis;
 use model::hosting::{Phase, ProjectWorld, Replica};
@@ -49,16 +51,16 @@ pub(crate) struct Ingress {
     wake: Notify,
     /// The projects in the snapshot. `None` until a rebuild completes, when any change may matter.
     watched: Mutex<Option<BTreeSet<ProjectId>>>,
-    /// The backends that each ingress host last reported.
-    backends: Mutex<BTreeMap<HostId, BTreeSet<ReplicaId>>>,
+    /// What each ingress host last reported.
+    reports: Mutex<BTreeMap<HostId, IngressStatus>>,
     /// When the CA wants each certificate renewed.
     suggested: Mutex<BTreeMap<CertificateId, UnixMillis>>,
 }
 
 impl Ingress {
     pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
-        let (snapshot, stale, wake, watched, backends, suggested) = Default::default();
-        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, backends, suggested })
+        let (snapshot, stale, wake, watched, reports, suggested) = Default::default();
+        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, reports, suggested })
     }
 
     /// The background task.
@@ -137,7 +139,14 @@ impl Ingress {
     }
 
     pub(crate) fn handle_status(&self, host: &HostId, status: IngressStatus) {
-        lock(&self.backends).insert(host.clone(), status.backends);
+        lock(&self.reports).insert(host.clone(), status);
+    }
+
+    /// The names of the reachable ingress hosts whose agent or netd predates access rules.
+    fn outdated(&self, snapshot: &Snapshot) -> Vec<String> {
+        let reports = lock(&self.reports);
+        let is_old = |id| snapshot.is_reachable(id) && reports.get(id).is_some_and(|it| !it.access_rules);
+        snapshot.hosts.iter().filter(|it| is_old(&it.id)).map(|it| it.name.clone()).collect()
     }
 
     /// Withholds the stop of each replica that a reachable ingress host uses. A host that has not reported may use any.
@@ -151,10 +160,11 @@ impl Ingress {
             return Ok(());
         }
         let snapshot = self.snapshot().await?;
-        let backends = lock(&self.backends);
+        let reports = lock(&self.reports);
         let user = |replica: &Replica| {
             let routed = || snapshot.routes.iter().any(|it| it.service_id == replica.service_id);
-            let uses = |host: &HostId| backends.get(host).map_or_else(routed, |it| it.contains(&replica.id));
+            let uses =
+                |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
             snapshot
                 .hosts
                 .iter()

@@ -99,6 +99,7 @@ impl Runtime {
     pub fn start(&self, base: &server_base::Context) {
         base.spawn(self.services.ingress.clone().run());
         base.spawn(self.services.ingress.clone().poll_renewal_windows());
+        base.spawn(self.services.ingress.clone().solve_dns_challenges());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
         base.spawn(tasks::run(self.services.clone()));

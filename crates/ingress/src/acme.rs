@@ -1,6 +1,7 @@
 //! Obtains a certificate by ACME with the HTTP-01 challenge (RFC 8555). The answer to a challenge is its token followed by
-//! the account key's thumbprint, so every proxy can answer without knowing about the order.
+//! the account key's thumbprint, so every proxy can answer without knowing about the order. [`dns`] has the DNS-01 challenge.
 
+pub mod dns;
 mod precheck;
 pub mod renewal;
 mod transport;
@@ -46,31 +47,51 @@ pub fn thumbprint(key_pem: &Secret) -> Option<String> {
 /// # Errors
 /// The failure, ready to be sent to the server.
 pub async fn obtain(acme: &Acme, order: &AcmeOrder) -> Result<CertIssued, CertFailed> {
-    let failed =
-        |code, message| CertFailed { cert_id: order.cert_id.clone(), code, message, retry_after_ms: 0 };
+    let failed = |code, message| failure(order, code, message);
     if let Some(port) = acme.check_port {
         let thumbprint = thumbprint(&acme.account_key_pem).unwrap_or_default();
         precheck::run(order, port, &thumbprint, &acme.addresses)
             .await
             .map_err(|(code, message)| failed(code, message))?;
     }
-    let transport =
-        Transport::new(&acme.ca_pem).map_err(|error| failed(CertFailure::CaError, error.to_string()))?;
-    let issued = tokio::time::timeout(ORDER_TIMEOUT, issue(acme, order, transport.clone())).await;
-    issued.unwrap_or(Err(Error::Timeout(None))).map_err(|error| {
+    let transport = transport(acme, order)?;
+    at_ca(acme, order, &transport, issue(acme, order, transport.clone())).await
+}
+
+fn failure(order: &AcmeOrder, code: CertFailure, message: String) -> CertFailed {
+    CertFailed { cert_id: order.cert_id.clone(), code, message, retry_after_ms: 0 }
+}
+
+fn transport(acme: &Acme, order: &AcmeOrder) -> Result<Transport, CertFailed> {
+    Transport::new(&acme.ca_pem).map_err(|error| failure(order, CertFailure::CaError, error.to_string()))
+}
+
+/// Limits the time of an exchange with the CA, and explains its failure.
+async fn at_ca<T>(
+    acme: &Acme,
+    order: &AcmeOrder,
+    transport: &Transport,
+    exchange: impl Future<Output = Result<T, Error>>,
+) -> Result<T, CertFailed> {
+    let result = tokio::time::timeout(ORDER_TIMEOUT, exchange).await;
+    result.unwrap_or(Err(Error::Timeout(None))).map_err(|error| {
         let (code, message) = explain(&error, &acme.directory_url);
-        CertFailed { retry_after_ms: transport.retry_after_ms(), ..failed(code, message) }
+        CertFailed { retry_after_ms: transport.retry_after_ms(), ..failure(order, code, message) }
     })
 }
 
 async fn issue(acme: &Acme, wanted: &AcmeOrder, transport: Transport) -> Result<CertIssued, Error> {
     let account = register(acme, transport).await?;
-    let mut order = new_order(&account, wanted).await?;
+    complete(new_order(&account, wanted).await?, wanted, ChallengeType::Http01).await
+}
+
+/// Has the CA validate the challenges, and fetches the certificate.
+async fn complete(mut order: Order, wanted: &AcmeOrder, kind: ChallengeType) -> Result<CertIssued, Error> {
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         if authorization.status == AuthorizationStatus::Pending {
-            let challenge = authorization.challenge(ChallengeType::Http01);
-            challenge.ok_or(Error::Unsupported("the HTTP-01 challenge"))?.set_ready().await?;
+            let challenge = authorization.challenge(kind.clone());
+            challenge.ok_or(Error::Unsupported("this type of challenge"))?.set_ready().await?;
         }
     }
     if order.poll_ready(&POLLING).await? != OrderStatus::Ready {
@@ -130,6 +151,9 @@ fn explain(error: &Error, directory: &str) -> (CertFailure, String) {
         "connection" => "the CA cannot connect to the domain; check that port 80 is open to it",
         "dns" => "the CA cannot resolve the domain",
         "caa" => "a CAA record of the domain forbids this CA",
+        "unauthorized" if problem.detail.as_ref().is_some_and(|it| it.contains("TXT")) => {
+            "the CA did not find the challenge's TXT record; check that the DNS provider serves the public zone"
+        }
         "unauthorized" | "incorrectResponse" => {
             "the CA could not validate the domain; check its A and AAAA records"
         }

@@ -1,10 +1,12 @@
-//! HTTP ingress. [`Proxy`] runs in netd and serves a [`Config`]; [`acme`] runs in the agent of the primary ingress host;
-//! [`certificate`] validates what the server stores.
+//! HTTP ingress. [`Proxy`] runs in netd and serves a [`Config`]; [`acme`] runs in the agent of the primary ingress host, or for
+//! DNS-01 in the server; [`certificate`] validates what the server stores.
 
 pub mod acme;
 pub mod certificate;
+pub mod password;
 mod proxy;
 
+pub use proxy::path::{Ambiguous, Prefixes};
 pub use proxy::{Config, Options, Proxy, Status};
 
 /// Path prefix of HTTP-01 challenges.

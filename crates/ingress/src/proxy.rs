@@ -1,16 +1,20 @@
 //! The reverse proxy. Each worker thread has its own runtime and backend connection pools, so a request never crosses
 //! threads. Routes and certificates form one immutable table that is swapped without closing connections.
 //!
-//! A request passes through [`listener`], [`connection`], [`request`], [`forward`] and [`backend`].
+//! A request passes through [`listener`], [`connection`], [`request`], [`guard`], [`forward`] and [`backend`].
 
 mod access_log;
 mod backend;
+mod basic_auth;
 mod body;
 mod client;
 mod connection;
 mod forward;
+mod forward_auth;
+mod guard;
 mod headers;
 mod listener;
+pub(crate) mod path;
 mod record;
 mod request;
 mod table;

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{LookupIpStrategy, ResolverConfig};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::proto::rr::RData;
 use hyper_util::client::legacy::connect::dns::Name;
 use tokio::net::TcpStream;
 
@@ -31,6 +32,20 @@ pub async fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     let found = resolver().map_err(|error| failed(&error))?.lookup_ip(host).await;
     let found: Vec<IpAddr> = found.map_err(|error| failed(&error))?.iter().collect();
     if found.is_empty() { Err(failed(&"no address found")) } else { Ok(found) }
+}
+
+/// The host names in a zone's NS records.
+///
+/// # Errors
+/// When it has none, or no server answers.
+pub async fn name_servers(zone: &str) -> io::Result<Vec<String>> {
+    let failed = |why| io::Error::other(format!("cannot find the name servers of {zone}: {why}"));
+    let found = resolver().map_err(failed)?.ns_lookup(format!("{zone}.")).await.map_err(failed)?;
+    let names = found.answers().iter().filter_map(|it| match &it.data {
+        RData::NS(name) => Some(name.0.to_ascii()),
+        _ => None,
+    });
+    Ok(names.collect())
 }
 
 /// A connection to the first address of a name that answers, each within ten seconds.

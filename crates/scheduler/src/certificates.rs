@@ -7,7 +7,7 @@ use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, HostId};
 use host_proto::message::CertFailure;
 use model::UnixMillis;
-use model::hosting::ingress::{Certificate, LETS_ENCRYPT, Order};
+use model::hosting::ingress::{Certificate, DnsProvider, LETS_ENCRYPT, Order};
 
 /// Most attempts open at once.
 const MAX_OPEN: usize = 8;
@@ -18,8 +18,8 @@ const CA_BACKOFF: [u64; 4] = [5, 60, 6 * 60, 24 * 60];
 /// An operator can shorten the backoff to this, which allows at most three attempts in an hour.
 const MANUAL_BACKOFF: Duration = Duration::from_mins(30);
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(7 * 24);
-const WILDCARD: &str =
-    "a wildcard domain needs an uploaded certificate; see `muster ingress certificates upload`";
+const WILDCARD: &str = "a wildcard domain needs an uploaded certificate or a DNS provider for its zone; \
+     see `muster ingress certificates upload` and `muster ingress set --dns-provider`";
 /// Top-level domains for which no public CA issues.
 const PRIVATE_TLDS: [&str; 8] =
     ["arpa", "example", "internal", "invalid", "lan", "local", "localhost", "test"];
@@ -35,6 +35,8 @@ pub struct CertificateWorld<'a> {
     pub orders: &'a [Order],
     /// The ACME directory in use.
     pub directory: &'a str,
+    /// The DNS provider.
+    pub dns: Option<&'a DnsProvider>,
     /// Reachable ingress hosts, in order of preference.
     pub hosts: &'a [HostId],
 }
@@ -82,8 +84,8 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
 }
 
 /// Why a name cannot be ordered from a directory.
-pub fn unobtainable(name: &str, directory: &str) -> Option<&'static str> {
-    if name.starts_with('*') {
+pub fn unobtainable(name: &str, directory: &str, dns: Option<&DnsProvider>) -> Option<&'static str> {
+    if is_foreign_wildcard(name, dns) {
         return Some(WILDCARD);
     }
     let private = name.rsplit_once('.').is_none_or(|(_, tld)| PRIVATE_TLDS.contains(&tld));
@@ -92,14 +94,19 @@ pub fn unobtainable(name: &str, directory: &str) -> Option<&'static str> {
     )
 }
 
-/// The reason to refuse a wildcard domain for which no valid certificate is stored.
+fn is_foreign_wildcard(name: &str, dns: Option<&DnsProvider>) -> bool {
+    name.starts_with('*') && dns.and_then(|it| it.zone_of(name)).is_none()
+}
+
+/// The reason to refuse a wildcard domain for which no valid certificate is stored or can be ordered.
 pub fn lacks_wildcard(
     domain: &Domain,
     certificates: &[Certificate],
+    dns: Option<&DnsProvider>,
     now: UnixMillis,
 ) -> Option<&'static str> {
     let covered = || best(certificates, &domain.name, now).is_some_and(|it| now < it.not_after);
-    (domain.https && domain.name.starts_with('*') && !covered()).then_some(WILDCARD)
+    (domain.https && is_foreign_wildcard(&domain.name, dns) && !covered()).then_some(WILDCARD)
 }
 
 /// The host that obtains certificates. It keeps the role while it has open attempts and is reachable.
@@ -166,7 +173,7 @@ impl CertificateWorld<'_> {
 
     fn needs_order(&self, name: &str, now: UnixMillis) -> bool {
         self.names.contains(name)
-            && unobtainable(name, self.directory).is_none()
+            && unobtainable(name, self.directory, self.dns).is_none()
             && best(self.certificates, name, now).is_none_or(|it| renew_at(it, self.directory) <= now)
     }
 

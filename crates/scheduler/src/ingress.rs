@@ -47,6 +47,7 @@ pub fn routes<'a>(
                 service_id: claim.service.id.clone(),
                 service: claim.owner(),
                 upstreams,
+                rules: Vec::new(),
             };
             routes.insert(claim.domain.key(), (claim, route));
         }

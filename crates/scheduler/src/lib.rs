@@ -5,6 +5,7 @@
 //! new volume begins with), [`spread`] (evenly over what), [`judge`] (does a replica work), [`step`] (what happens
 //! next in a project), [`address`] (who gets which address), [`blocks`] (what is in the way of a network), [`desired`] (what a host is told), [`hash`].
 
+pub mod access;
 pub mod address;
 pub mod adoption;
 pub mod anonymous;

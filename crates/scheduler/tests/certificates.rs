@@ -23,7 +23,7 @@ fn host(number: u8) -> HostId {
 }
 
 fn decide(certificates: &[Certificate], orders: &[Order], hosts: &[HostId], at: i64) -> Option<Decision> {
-    CertificateWorld { names: &[NAME].into(), certificates, orders, directory: CA, hosts }
+    CertificateWorld { names: &[NAME].into(), certificates, orders, directory: CA, dns: None, hosts }
         .decide(minute(at))
         .pop()
 }
@@ -114,6 +114,6 @@ fn private_names_are_not_ordered_from_the_default_ca() {
     for (name, refused) in
         [("shop.test", true), ("intranet", true), ("*.example.com", true), ("example.com", false)]
     {
-        assert_eq!(unobtainable(name, LETS_ENCRYPT).is_some(), refused, "{name}");
+        assert_eq!(unobtainable(name, LETS_ENCRYPT, None).is_some(), refused, "{name}");
     }
 }

@@ -5,8 +5,9 @@ use reqwest::Method;
 use super::path::{path_part, with_query};
 use super::{Client, ClientError};
 use crate::ingress::{
-    CertificateUpload, Domain, DomainCertificate, DomainCertificateList, DomainList, Ingress, IngressChange,
-    NewDomain,
+    CertificateUpload, DnsProviderState, Domain, DomainCertificate, DomainCertificateList, DomainList,
+    DomainRules, DomainRulesChange, DomainRulesList, Ingress, IngressChange, NewDnsProvider, NewDomain,
+    NewDomainWithRules,
 };
 
 impl Client {
@@ -30,6 +31,46 @@ impl Client {
     pub async fn retry_domain(&self, name: &str) -> Result<(), ClientError> {
         let path = format!("/domains/{}/retry", path_part(name));
         self.exchange((Method::POST, &path), None, None::<&()>).await.map(|answer| answer.value)
+    }
+
+    /// `GET /domain-rules`.
+    pub async fn domain_rules(&self) -> Result<DomainRulesList, ClientError> {
+        self.get("/domain-rules").await
+    }
+
+    /// `POST /domain-rules`.
+    pub async fn add_domain_with_rules(&self, new: &NewDomainWithRules) -> Result<Domain, ClientError> {
+        self.send(Method::POST, "/domain-rules", Some(new)).await
+    }
+
+    /// `PATCH /domain-rules/{name}`.
+    pub async fn change_domain_rules(
+        &self,
+        name: &str,
+        path: &str,
+        change: &DomainRulesChange,
+    ) -> Result<DomainRules, ClientError> {
+        self.send(Method::PATCH, &rules_path(name, path), Some(change)).await
+    }
+
+    /// `DELETE /domain-rules/{name}`.
+    pub async fn remove_domain_rules(&self, name: &str, path: &str) -> Result<(), ClientError> {
+        self.delete(&rules_path(name, path)).await
+    }
+
+    /// `GET /ingress/dns-provider`.
+    pub async fn dns_provider(&self) -> Result<DnsProviderState, ClientError> {
+        self.get("/ingress/dns-provider").await
+    }
+
+    /// `PUT /ingress/dns-provider`.
+    pub async fn set_dns_provider(&self, new: &NewDnsProvider) -> Result<DnsProviderState, ClientError> {
+        self.send(Method::PUT, "/ingress/dns-provider", Some(new)).await
+    }
+
+    /// `DELETE /ingress/dns-provider`.
+    pub async fn remove_dns_provider(&self) -> Result<(), ClientError> {
+        self.delete("/ingress/dns-provider").await
     }
 
     /// `GET /ingress`.
@@ -64,4 +105,8 @@ impl Client {
     pub async fn remove_domain_certificate(&self, id: &str) -> Result<(), ClientError> {
         self.delete(&format!("/ingress/certificates/{}", path_part(id))).await
     }
+}
+
+fn rules_path(name: &str, path: &str) -> String {
+    with_query(&format!("/domain-rules/{}", path_part(name)), &[("path", Some(path.to_owned()))])
 }

@@ -1,5 +1,7 @@
 //! Domains from the API to simulated ingress hosts: plans, orders, uploads and the stop gate. No CA is involved.
 
+mod rules;
+
 use std::sync::{Arc, Mutex};
 
 use host_proto::desired::{AcmeOrder, DesiredState};
@@ -184,7 +186,10 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
     deployed(&api, &web(1, NAME)).await;
     let silent = IngressHost::join(&world, &api, "h2").await;
     let old = first.state(|it| it.ingress?.routes.pop()?.upstreams.pop()).await.replica_id;
-    first.outbox.send(ToServer::IngressStatus(IngressStatus { backends: [old.clone()].into() })).unwrap();
+    first
+        .outbox
+        .send(ToServer::IngressStatus(IngressStatus { backends: [old.clone()].into(), access_rules: true }))
+        .unwrap();
     let (_, deployment) = api.deploy(&web(2, "{name: shop.test, port: 4000}")).await;
     first
         .state(|it| it.ingress?.routes.pop()?.upstreams.iter().map(|it| it.port).eq([4000]).then_some(()))

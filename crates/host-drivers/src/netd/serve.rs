@@ -166,6 +166,7 @@ impl Netd {
                 mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
                 service_addresses: true,
+                access_rules: true,
                 ports: self.ports.counters(),
                 ingress: self.ingress.status(),
             })),

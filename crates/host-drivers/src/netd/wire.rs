@@ -56,6 +56,8 @@ pub struct Status {
     pub dns: DnsCounters,
     /// Whether it serves stable addresses and listens on the configured DNS port. An older netd listens on port 53.
     pub service_addresses: bool,
+    /// Whether its proxy enforces access rules.
+    pub access_rules: bool,
     /// What each port carried, by its name.
     pub ports: BTreeMap<String, PortCounters>,
     /// Backends and counters of the ingress proxy.

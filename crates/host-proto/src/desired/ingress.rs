@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Upstream;
+use super::rules::WireRoute;
+use super::{AccessRules, Upstream};
 use crate::id::{CertificateId, ServiceId};
 use crate::secret::Secret;
 
@@ -32,6 +33,7 @@ pub struct Ingress {
 
 /// A domain and the replicas that serve it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "WireRoute", into = "WireRoute")]
 pub struct HttpRoute {
     /// What is matched and how it is proxied.
     pub domain: Domain,
@@ -41,6 +43,8 @@ pub struct HttpRoute {
     pub service: String,
     /// The backends.
     pub upstreams: Vec<Upstream>,
+    /// The access rules of all paths of the domain's name. A request gets those with the longest prefix.
+    pub rules: Vec<AccessRules>,
 }
 
 /// A host name and path prefix of a service, with its proxy options.

@@ -59,6 +59,9 @@ pub enum CertFailure {
 pub struct IngressStatus {
     /// Replicas that the proxy routes to or still has requests in flight to.
     pub backends: BTreeSet<ReplicaId>,
+    /// Whether both the agent and the running netd know access rules.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub access_rules: bool,
 }
 
 /// Requests for one service since a host's proxy started.

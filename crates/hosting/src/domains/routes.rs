@@ -22,7 +22,7 @@ use store::hosting::ingress::{IngressRows, IngressWrite};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{certificates, conflicts, settings, views};
+use super::{Changes, certificates, conflicts, settings, views};
 use crate::context::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -33,6 +33,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(show, change))
         .routes(routes!(list_certificates, upload))
         .routes(routes!(remove_certificate))
+        .merge(super::rules::router())
+        .merge(super::dns01::routes::router())
 }
 
 fn invalid(why: impl Into<String>) -> ApiError {
@@ -48,7 +50,7 @@ fn unknown(name: &str) -> ApiError {
     responses((status = OK, description = "By name and path.", body = DomainList)))]
 async fn list(State(context): State<Context>, _: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
-    Ok(Json(DomainList { items: views::domains(&snapshot) }))
+    Ok(Json(DomainList { items: views::domains(&snapshot, &context.services.ingress.outdated(&snapshot)) }))
 }
 
 /// Adds a domain to a service. Later deployments keep it. For operators.
@@ -60,12 +62,27 @@ async fn add(
     Body(body): Body<NewDomain>,
 ) -> Result<(StatusCode, Json<Domain>), ApiError> {
     caller.require(Role::Operator)?;
+    add_domain(&context, &caller, &body, |_, _, changes| Ok(changes)).await
+}
+
+/// `also` adds to the transaction.
+pub(super) async fn add_domain(
+    context: &Context,
+    caller: &Caller,
+    body: &NewDomain,
+    also: impl FnOnce(&IngressRows, &domain::Domain, Changes) -> Result<Changes, ApiError>,
+) -> Result<(StatusCode, Json<Domain>), ApiError> {
     let owner = format!("{}/{}", body.project, body.service);
     let missing = || ApiError::not_found(format!("service {owner:?} not found; see `muster services list`"));
-    let world = context.store.project(body.project.as_str()).await?.ok_or_else(missing)?;
+    let world = context
+        .store
+        .project(body.project.as_str())
+        .await?
+        .filter(|_| caller.sees_project(&body.project))
+        .ok_or_else(missing)?;
     let service = world.service(&body.service).ok_or_else(missing)?;
-    let new = read(&body, &world.wanted(service).release.ok_or_else(missing)?.spec).map_err(invalid)?;
-    check_hosts(&context, &world, service).await?;
+    let new = read(body, &world.wanted(service).release.ok_or_else(missing)?.spec).map_err(invalid)?;
+    check_hosts(context, &world, service).await?;
     let entry = caller
         .entry("domain.add", format!("domain/{new}"))
         .with(None, Some(json!({"service": owner, "domain": new})));
@@ -77,14 +94,17 @@ async fn add(
         if claims.iter().filter(|it| it.service.id == service.id).count() >= MAX_DOMAINS {
             return Err(invalid(format!("a service can have at most {MAX_DOMAINS} domains")));
         }
-        if let Some(why) = lacks_wildcard(&new, &rows.certificates, clock::now()) {
+        if let Some(why) = lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::now())
+        {
             return Err(invalid(why));
         }
-        Ok((vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
+        also(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
-    let added = views::domains(&snapshot).into_iter().find(|it| it.id() == new.to_string());
+    let added = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot))
+        .into_iter()
+        .find(|it| it.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 
@@ -103,7 +123,7 @@ async fn check_hosts(context: &Context, world: &ProjectWorld, service: &Service)
     if refusals.is_empty() { Ok(()) } else { Err(ApiError::conflict(refusals.join("; "))) }
 }
 
-fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, String> {
+pub(super) fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, String> {
     match path {
         Some(path) => domain::parse(&format!("{name}/{}", path.trim_start_matches('/'))),
         None => domain::parse(name),

@@ -30,6 +30,7 @@ pub(super) fn changed(
         acme_email: change.acme_email.unwrap_or(old.acme_email),
         acme_ca_pem: change.acme_ca_pem.unwrap_or(old.acme_ca_pem),
         dns_check: change.dns_check.unwrap_or(old.dns_check),
+        dns: old.dns,
     };
     if new.http_port == 0 || new.https_port == 0 || new.http_port == new.https_port {
         return Err(invalid("http_port", "the HTTP and HTTPS ports must differ and be between 1 and 65535"));

@@ -72,6 +72,7 @@ impl Snapshot {
                 certificates: &rows.certificates,
                 orders: &rows.orders,
                 directory: &rows.settings.acme_directory,
+                dns: rows.settings.dns.as_ref(),
                 hosts: &candidates,
             };
             let writes: Vec<_> = world.decide(now).into_iter().map(certificates::to_write).collect();
@@ -114,6 +115,7 @@ impl Snapshot {
     pub(super) fn serves_the_same(&self, other: &Self) -> bool {
         (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
             == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
+            && self.rows.rules == other.rows.rules
             && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
     }
 
@@ -133,7 +135,10 @@ impl Snapshot {
             access_log: settings.access_log,
             trusted_proxies: settings.trusted_proxies.clone(),
             acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
-            routes: routes.into_iter().map(|(_, route)| route).collect(),
+            routes: scheduler::access::guard(
+                routes.into_iter().map(|(_, route)| route).collect(),
+                &self.rows.rules,
+            ),
             acme: self.acme(host, sealer),
         };
         state
@@ -147,17 +152,26 @@ impl Snapshot {
         }));
     }
 
-    /// A host gets the account key only while it has orders.
+    /// The open attempt of an order, and its host.
+    pub(super) fn attempt<'a>(&self, order: &'a Order) -> Option<(&'a HostId, AcmeOrder)> {
+        let (id, host) = order.attempt.as_ref()?;
+        let old = self.renewable().find(|it| it.covers(&order.name));
+        let replaces = old.and_then(|it| ingress::acme::renewal::identifier(&it.chain_pem));
+        Some((host, AcmeOrder { cert_id: id.clone(), name: order.name.clone(), replaces }))
+    }
+
+    /// A host gets the account key only while it has orders. Those for DNS-01 stay with the server.
     fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
-        let own = |order: &Order| {
-            let (id, _) = order.attempt.as_ref().filter(|(_, by)| by == host)?;
-            let old = self.renewable().find(|it| it.covers(&order.name));
-            let replaces = old.and_then(|it| ingress::acme::renewal::identifier(&it.chain_pem));
-            Some(AcmeOrder { cert_id: id.clone(), name: order.name.clone(), replaces })
-        };
-        let orders: Vec<_> = self.rows.orders.iter().filter_map(own).collect();
-        let (account, settings) =
-            (self.account.as_ref().filter(|_| !orders.is_empty())?, &self.rows.settings);
+        let by_http =
+            |it: &&Order| self.rows.settings.dns.as_ref().is_none_or(|dns| dns.zone_of(&it.name).is_none());
+        let attempts = self.rows.orders.iter().filter(by_http).filter_map(|it| self.attempt(it));
+        let orders: Vec<_> = attempts.filter(|(by, _)| *by == host).map(|(_, order)| order).collect();
+        if orders.is_empty() { None } else { Some(Acme { orders, ..self.account(sealer)? }) }
+    }
+
+    /// The ACME account, without orders.
+    pub(super) fn account(&self, sealer: &Sealer) -> Option<Acme> {
+        let (account, settings) = (self.account.as_ref()?, &self.rows.settings);
         Some(Acme {
             directory_url: settings.acme_directory.clone(),
             ca_pem: settings.acme_ca_pem.clone(),
@@ -166,7 +180,7 @@ impl Snapshot {
             // The CA connects to port 80, whichever port that is mapped to.
             check_port: settings.dns_check.then_some(80),
             addresses: self.hosts.iter().flat_map(addresses).copied().collect(),
-            orders,
+            orders: Vec::new(),
         })
     }
 }

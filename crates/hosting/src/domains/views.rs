@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::ingress::{Domain, DomainCertificate, Ingress, IngressHost, IngressSettings, IngressTraffic};
 use host_proto::desired::{HttpRoute, Section};
 use model::hosting::Host;
-use model::hosting::ingress::{Certificate, Claim, Settings};
+use model::hosting::ingress::{Certificate, Claim, Settings, name_covers};
 use model::states::{CertificateSource, CertificateState, DomainProtocol, DomainSource};
 use scheduler::certificates::{best, renew_at, unobtainable};
 use server_base::clock::{self, rfc3339};
@@ -13,14 +13,26 @@ use server_base::clock::{self, rfc3339};
 use super::snapshot::{Snapshot, addresses, own_address};
 use crate::live::LiveHosts;
 
-pub(super) fn domains(snapshot: &Snapshot) -> Vec<Domain> {
+/// What to tell about hosts that predate access rules.
+pub(super) fn too_old(hosts: &[String]) -> Option<String> {
+    (!hosts.is_empty()).then(|| {
+        format!(
+            "the ingress on {} is too old for access rules and answers 503 for names that have any; \
+             upgrade the agent, then run systemctl restart muster-netd muster-agent there",
+            hosts.join(", ")
+        )
+    })
+}
+
+/// `outdated` names the hosts that predate access rules.
+pub(super) fn domains(snapshot: &Snapshot, outdated: &[String]) -> Vec<Domain> {
     let routes = scheduler::ingress::routes(&snapshot.rows.domains, |it| {
         own_address(it).filter(|_| snapshot.is_reachable(&it.host_id))
     });
-    routes.iter().map(|(claim, route)| domain(snapshot, claim, route)).collect()
+    routes.iter().map(|(claim, route)| domain(snapshot, claim, route, outdated)).collect()
 }
 
-fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute) -> Domain {
+fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute, outdated: &[String]) -> Domain {
     let (spec, settings) = (claim.domain, &snapshot.rows.settings);
     let (scheme, port, usual) =
         if spec.https { ("https", settings.https_port, 443) } else { ("http", settings.http_port, 80) };
@@ -45,6 +57,9 @@ fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute) -> Domain {
     if spec.https {
         add_certificate(snapshot, &mut domain);
     }
+    if snapshot.rows.rules.iter().any(|it| name_covers(&it.name, &spec.name)) {
+        domain.error = too_old(outdated).or(domain.error);
+    }
     if snapshot.primary.is_none() {
         domain.error = Some("no ingress host is online; see `muster ingress status`".to_owned());
     }
@@ -57,8 +72,9 @@ fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {
     let due = served.is_none_or(|it| renew_at(it, directory) <= now);
     if due {
         let order = rows.orders.iter().find(|it| it.name == domain.name);
-        domain.error =
-            unobtainable(&domain.name, directory).map(str::to_owned).or_else(|| order?.error.clone());
+        domain.error = unobtainable(&domain.name, directory, rows.settings.dns.as_ref())
+            .map(str::to_owned)
+            .or_else(|| order?.error.clone());
         domain.retry_at = order.filter(|it| it.attempt.is_none()).map(|it| rfc3339(it.due_at));
     }
     domain.certificate = served.map(certificate);

@@ -37,7 +37,7 @@ impl Transport {
         }
         if roots.is_empty() {
             return Err(
-                "the primary ingress host has no CA certificates; install ca-certificates on it".into()
+                "no CA certificates found; install ca-certificates on the primary ingress host, or for DNS-01 on the server".into()
             );
         }
         let config =

@@ -1,6 +1,6 @@
 //! Header rewriting: hop-by-hop headers (RFC 9110, section 7.6.1) and forwarded headers.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -17,12 +17,14 @@ static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 #[derive(Clone, Copy)]
 pub(super) struct Origin {
     pub(super) ip: IpAddr,
+    /// False if a trusted proxy names the client in a form that cannot be read. `ip` is then the proxy's.
+    pub(super) known: bool,
     pub(super) secure: bool,
 }
 
 impl Origin {
     pub(super) fn of(table: &Table, client: &Client, headers: &HeaderMap) -> Self {
-        let mut origin = Self { ip: client.ip, secure: client.tls };
+        let mut origin = Self { ip: client.ip, known: true, secure: client.tls };
         if !table.trusts(client.ip) {
             return origin;
         }
@@ -30,8 +32,8 @@ impl Origin {
             origin.secure = scheme.eq_ignore_ascii_case(b"https");
         }
         // Entries to the left of the first untrusted address are the client's own claims.
-        for ip in tokens(headers, &FORWARDED_FOR).rev().map_while(|it| str::from_utf8(it).ok()?.parse().ok())
-        {
+        for entry in tokens(headers, &FORWARDED_FOR).rev() {
+            let Some(ip) = address(entry) else { return Self { known: false, ..origin } };
             origin.ip = ip;
             if !table.trusts(ip) {
                 break;
@@ -39,6 +41,12 @@ impl Origin {
         }
         origin
     }
+}
+
+/// Some load balancers add the port, and dual-stack ones map IPv4 addresses to IPv6.
+fn address(entry: &[u8]) -> Option<IpAddr> {
+    let text = str::from_utf8(entry).ok()?;
+    Some(text.parse().or_else(|_| text.parse().map(|it: SocketAddr| it.ip())).ok()?.to_canonical())
 }
 
 fn tokens<'a>(

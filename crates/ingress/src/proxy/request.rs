@@ -5,17 +5,21 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use host_proto::desired::Domain;
-use http::header::{CONNECTION, CONTENT_TYPE, HOST, LOCATION, TRANSFER_ENCODING, UPGRADE};
-use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
+use http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, LOCATION, SET_COOKIE, TRANSFER_ENCODING, UPGRADE,
+    WWW_AUTHENTICATE,
+};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{Either, Full};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 
 use super::access_log::{AccessLog, Entry};
+use super::basic_auth;
 use super::body::RequestBody;
 use super::client::Client;
 use super::forward::{self, Failure, TOO_LARGE};
+use super::forward_auth::{Question, Verdict};
+use super::guard::Guard;
 use super::headers::{self, Origin};
 use super::record::{Record, ResponseBody};
 use super::table::{Route, Table};
@@ -26,10 +30,22 @@ const BAD_PATH: Failure = Failure(StatusCode::BAD_REQUEST, "invalid request path
 const NO_ROUTE: Failure = Failure(StatusCode::NOT_FOUND, "no service has this domain and path");
 const UNSUPPORTED: Failure = Failure(StatusCode::NOT_IMPLEMENTED, "unsupported method or transfer coding");
 
+type Reply = Response<Either<Incoming, Full<Bytes>>>;
+
 enum Action {
     Forward(Arc<Route>),
+    /// Forward after authentication.
+    Authenticate(Arc<Route>, Box<Checks>),
     Redirect(HeaderValue),
     Challenge(String),
+}
+
+struct Checks {
+    guard: Arc<Guard>,
+    origin: Origin,
+    /// For basic authentication, whose password goes no further.
+    authorization: Option<HeaderValue>,
+    question: Option<Question>,
 }
 
 pub(super) fn handle(
@@ -40,50 +56,91 @@ pub(super) fn handle(
 ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
     let origin = Origin::of(table, client, request.headers());
     let mut record = Record::new(client, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
-    let action = decide(table, origin, &mut request, &mut record);
+    let mut guard = None;
+    let action = decide(table, origin, &mut request, &mut record, &mut guard);
     // In HTTP/2, hyper would send a body in response to HEAD.
     let head = request.method() == Method::HEAD;
     let text = move |status, body| text(status, if head { String::new() } else { body });
     async move {
         let response = match action {
-            Ok(Action::Forward(route)) => {
-                let request =
-                    request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
-                match request.body().is_too_large() {
-                    true => Err(TOO_LARGE),
-                    false => forward::send(&route, request, &mut record).await.map(|it| it.map(Either::Left)),
-                }
+            Ok(Action::Forward(route)) => send(&route, request, &mut record).await,
+            Ok(Action::Authenticate(route, checks)) => {
+                Box::pin(authenticate(&route, *checks, request, &mut record)).await
             }
-            Ok(Action::Redirect(location)) => {
-                let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
-                response.headers_mut().insert(LOCATION, location);
-                Ok(response)
-            }
+            Ok(Action::Redirect(location)) => Ok(redirect(StatusCode::PERMANENT_REDIRECT, location)),
             Ok(Action::Challenge(answer)) => Ok(text(StatusCode::OK, answer)),
             Err(failure) => Err(failure),
         };
-        let response = response.unwrap_or_else(|Failure(status, reason)| {
+        let mut response = response.unwrap_or_else(|Failure(status, reason)| {
             if let Some(entry) = &mut record.log {
                 entry.error = Some(reason);
             }
-            text(status, format!("{status}: {reason}\n"))
+            let mut response = text(status, format!("{status}: {reason}\n"));
+            if status == basic_auth::UNAUTHORIZED.0 {
+                let challenge = HeaderValue::from_static(r#"Basic realm="Restricted", charset="UTF-8""#);
+                response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+            }
+            response
         });
+        if let Some(guard) = guard {
+            guard.set_headers(response.headers_mut());
+        }
         Ok(record.attach(response))
     }
 }
 
-fn text(status: StatusCode, body: String) -> Response<Either<Incoming, Full<Bytes>>> {
+async fn send(route: &Route, request: Request<Incoming>, record: &mut Record) -> Result<Reply, Failure> {
+    let request = request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
+    match request.body().is_too_large() {
+        true => Err(TOO_LARGE),
+        false => forward::send(route, request, record).await.map(|it| it.map(Either::Left)),
+    }
+}
+
+async fn authenticate(
+    route: &Route,
+    checks: Checks,
+    mut request: Request<Incoming>,
+    record: &mut Record,
+) -> Result<Reply, Failure> {
+    if !checks.guard.users.is_empty() {
+        basic_auth::check(&checks.guard.users, checks.authorization, checks.origin.ip).await?;
+    }
+    let cookies = match checks.question {
+        None => Vec::new(),
+        Some(question) => match question.ask(request.headers_mut(), record).await? {
+            Verdict::Approved(cookies) => cookies,
+            Verdict::SignIn(location) => return Ok(redirect(StatusCode::FOUND, location)),
+            Verdict::Refused(response) => return Ok(response.map(Either::Left)),
+        },
+    };
+    let mut response = send(route, request, record).await?;
+    for cookie in cookies {
+        response.headers_mut().append(SET_COOKIE, cookie);
+    }
+    Ok(response)
+}
+
+fn redirect(status: StatusCode, location: HeaderValue) -> Reply {
+    let mut response = text(status, String::new());
+    response.headers_mut().insert(LOCATION, location);
+    response
+}
+
+fn text(status: StatusCode, body: String) -> Reply {
     let mut response = Response::new(Either::Right(body.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }
 
+/// `guard` is set to the rules that apply, also if the request fails.
 fn decide(
     table: &Table,
     origin: Origin,
     request: &mut Request<Incoming>,
     record: &mut Record,
+    guard: &mut Option<Arc<Guard>>,
 ) -> Result<Action, Failure> {
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
     if request.method() == Method::CONNECT
@@ -104,15 +161,22 @@ fn decide(
     if routes.iter().any(|route| !route.domain.path.is_empty()) && has_parent_segment(path) {
         return Err(BAD_PATH);
     }
+    *guard = route.guards.select(path)?.cloned();
+    let redirect = |base: &str| {
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        format!("{base}{path}{query}").try_into().map(Action::Redirect).map_err(|_| BAD_PATH)
+    };
+    if let Some(guard) = guard {
+        guard.admit(origin)?;
+        if let Some(base) = &guard.redirect {
+            return redirect(base);
+        }
+    }
     if route.domain.https && !origin.secure {
         // A client that used the default HTTP port came through a port mapping if ours are others.
         let explicit = table.https_port != 443 && host.as_bytes().contains(&b':');
         let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
-        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-        return format!("https://{name}{port}{path}{query}")
-            .try_into()
-            .map(Action::Redirect)
-            .map_err(|_| BAD_PATH);
+        return redirect(&format!("https://{name}{port}"));
     }
     let upgrade = headers::upgrade(request.headers()).filter(|_| !route.domain.h2c);
     headers::forward(request.headers_mut(), &record.client, origin, &host);
@@ -120,8 +184,21 @@ fn decide(
         request.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
         request.headers_mut().insert(UPGRADE, protocol);
     }
-    retarget(request, &route.domain, host).ok_or(BAD_PATH)?;
-    Ok(Action::Forward(route.clone()))
+    route.guards.strip(request.headers_mut());
+    let action = match guard.as_ref().filter(|it| it.authenticates()) {
+        None => Action::Forward(route.clone()),
+        Some(guard) => {
+            let basic = !guard.users.is_empty();
+            let authorization = basic.then(|| request.headers_mut().remove(AUTHORIZATION)).flatten();
+            let question =
+                guard.forward_auth.as_ref().map(|it| Question::new(table, it, origin, &host, request));
+            let checks =
+                Checks { guard: guard.clone(), origin, authorization, question: question.transpose()? };
+            Action::Authenticate(route.clone(), Box::new(checks))
+        }
+    };
+    route.retarget(request, host).ok_or(BAD_PATH)?;
+    Ok(action)
 }
 
 /// The authority of the request target takes precedence over the header (RFC 9112, section 3.2.2).
@@ -163,31 +240,4 @@ fn has_parent_segment(path: &str) -> bool {
         false => path.into(),
     };
     path.split(['/', '\\', ';']).any(|segment| segment == "..")
-}
-
-/// Sets the target, version and framing that the backend's protocol needs.
-fn retarget(request: &mut Request<Incoming>, domain: &Domain, host: HeaderValue) -> Option<()> {
-    let mut target = std::mem::take(request.uri_mut()).into_parts().path_and_query?;
-    if domain.strip_path && !domain.path.is_empty() {
-        let rest = target.as_str().strip_prefix(&domain.path)?;
-        target = PathAndQuery::try_from(format!("/{}", rest.strip_prefix('/').unwrap_or(rest))).ok()?;
-        request.headers_mut().insert("x-forwarded-prefix", domain.path.as_str().try_into().ok()?);
-    }
-    if domain.h2c {
-        *request.uri_mut() =
-            Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target).build().ok()?;
-        *request.version_mut() = Version::HTTP_2;
-        request.headers_mut().remove(HOST);
-        return Some(());
-    }
-    if request.version() == Version::HTTP_2 {
-        headers::join_cookies(request.headers_mut());
-    }
-    if !request.body().is_end_stream() && request.body().size_hint().exact().is_none() {
-        request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-    }
-    *request.uri_mut() = target.into();
-    *request.version_mut() = Version::HTTP_11;
-    request.headers_mut().insert(HOST, host);
-    Some(())
 }

@@ -1,4 +1,4 @@
-//! The routing table. A new table inherits the pools, health, counters and parsed keys of the previous one.
+//! The routing table. A new table inherits the pools, health, counters, parsed keys and known passwords of the previous one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -6,14 +6,21 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use host_proto::Secret;
 use host_proto::desired::{Certificate, Domain, HttpRoute, Upstream};
 use host_proto::id::{CertificateId, ServiceId};
+use http::header::{HOST, TRANSFER_ENCODING};
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Request, Uri, Version};
+use hyper::body::Body;
 use ipnet::IpNet;
 use rustls::sign::CertifiedKey;
 
-use super::Config;
 use super::backend::Backend;
+use super::basic_auth::{Turn, Verifier};
+use super::guard::Guards;
 use super::record::Counters;
+use super::{Config, headers, path};
 
 /// Maps by name store `*.example.com` as `.example.com`, so that a lookup needs no allocation.
 #[derive(Default)]
@@ -23,6 +30,8 @@ pub(super) struct Table {
     certificates: HashMap<String, Arc<CertifiedKey>>,
     keys: HashMap<CertificateId, Arc<CertifiedKey>>,
     trusted: Vec<IpNet>,
+    verifiers: Vec<Arc<Verifier>>,
+    turn: Turn,
     pub(super) rejected: Vec<(CertificateId, String)>,
     pub(super) backends: HashMap<Upstream, Arc<Backend>>,
     pub(super) counters: BTreeMap<ServiceId, Counters>,
@@ -35,6 +44,7 @@ pub(super) struct Route {
     pub(super) domain: Domain,
     pub(super) service: Arc<str>,
     pub(super) counters: Counters,
+    pub(super) guards: Guards,
     backends: Vec<Arc<Backend>>,
     next: AtomicUsize,
 }
@@ -47,6 +57,7 @@ impl Table {
             thumbprint: ingress.acme_thumbprint.clone(),
             https_port: ingress.https_port,
             access_log: ingress.access_log,
+            turn: old.turn.clone(),
             ..Self::default()
         };
         ingress.routes.iter().for_each(|route| table.add_route(route, old, workers));
@@ -65,9 +76,19 @@ impl Table {
         let inherit =
             || old.counters.get(&route.service_id).cloned().unwrap_or_else(|| Counters::new(workers));
         let counters = self.counters.entry(route.service_id.clone()).or_insert_with(inherit).clone();
+        let guards = Guards::new(&route.rules, |hash| self.verifier(hash, old));
         let (domain, service) = (route.domain.clone(), route.service.as_str().into());
         let routes = self.routes.entry(domain.name.trim_start_matches('*').to_owned()).or_default();
-        routes.push(Arc::new(Route { domain, service, counters, backends, next: 0.into() }));
+        routes.push(Arc::new(Route { domain, service, counters, guards, backends, next: 0.into() }));
+    }
+
+    fn verifier(&mut self, hash: &Secret, old: &Self) -> Arc<Verifier> {
+        let find = |table: &Self| table.verifiers.iter().find(|it| it.is_for(hash)).cloned();
+        find(self).unwrap_or_else(|| {
+            let verifier = find(old).unwrap_or_else(|| Verifier::new(hash, &self.turn));
+            self.verifiers.push(verifier.clone());
+            verifier
+        })
     }
 
     fn add_certificate(&mut self, certificate: &Certificate, old: &Self) {
@@ -105,9 +126,40 @@ fn lookup<'a, T>(map: &'a HashMap<String, T>, name: &str) -> Option<&'a T> {
 }
 
 impl Route {
-    /// Prefixes match whole segments.
     pub(super) fn matches(&self, path: &str) -> bool {
-        path.strip_prefix(&self.domain.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        path::is_under(path, &self.domain.path)
+    }
+
+    /// Sets the target, version and framing that the backend's protocol needs.
+    pub(super) fn retarget(&self, request: &mut Request<impl Body>, host: HeaderValue) -> Option<()> {
+        let domain = &self.domain;
+        let mut target = std::mem::take(request.uri_mut()).into_parts().path_and_query?;
+        if domain.strip_path && !domain.path.is_empty() {
+            let rest = target.as_str().strip_prefix(&domain.path)?;
+            target = PathAndQuery::try_from(format!("/{}", rest.strip_prefix('/').unwrap_or(rest))).ok()?;
+            request.headers_mut().insert("x-forwarded-prefix", domain.path.as_str().try_into().ok()?);
+        }
+        if domain.h2c {
+            *request.uri_mut() = Uri::builder()
+                .scheme("http")
+                .authority(host.as_bytes())
+                .path_and_query(target)
+                .build()
+                .ok()?;
+            *request.version_mut() = Version::HTTP_2;
+            request.headers_mut().remove(HOST);
+            return Some(());
+        }
+        if request.version() == Version::HTTP_2 {
+            headers::join_cookies(request.headers_mut());
+        }
+        if !request.body().is_end_stream() && request.body().size_hint().exact().is_none() {
+            request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        }
+        *request.uri_mut() = target.into();
+        *request.version_mut() = Version::HTTP_11;
+        request.headers_mut().insert(HOST, host);
+        Some(())
     }
 
     /// The next backend in turn that is not in `failed`. An ejected one is chosen only when no other is left.

@@ -4,7 +4,9 @@
 
 mod acme;
 mod certificates;
+mod dns;
 mod failures;
 mod protocols;
 mod routing;
+mod rules;
 mod support;

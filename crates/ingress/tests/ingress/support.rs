@@ -72,7 +72,13 @@ pub(crate) fn secure(name: &str) -> Domain {
 
 pub(crate) fn route(domain: Domain, upstreams: &[&Upstream]) -> HttpRoute {
     let upstreams = upstreams.iter().copied().cloned().collect();
-    HttpRoute { domain, service_id: "svc_web".parse().unwrap(), service: "shop/web".to_owned(), upstreams }
+    HttpRoute {
+        domain,
+        service_id: "svc_web".parse().unwrap(),
+        service: "shop/web".to_owned(),
+        upstreams,
+        rules: Vec::new(),
+    }
 }
 
 /// A reserved port that refuses connections.

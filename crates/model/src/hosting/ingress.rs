@@ -1,6 +1,6 @@
-//! Stored ingress state: settings, which service claims which domain, certificates and ACME orders.
+//! Stored ingress state: settings, which service claims which domain, access rules, certificates and ACME orders.
 
-use host_proto::desired::Domain;
+use host_proto::desired::{AccessRules, Domain};
 use host_proto::id::{CertificateId, HostId, ServiceId};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,90 @@ pub struct Settings {
     pub acme_ca_pem: String,
     /// Whether a name must reach an ingress host before the CA is contacted.
     pub dns_check: bool,
+    /// Where DNS-01 challenges are published.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<DnsProvider>,
+}
+
+/// A DNS provider, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsProvider {
+    /// Its protocol.
+    pub kind: DnsKind,
+    /// Names in these zones use DNS-01.
+    pub zones: Vec<String>,
+    /// A name server or URL.
+    pub endpoint: String,
+    /// The TSIG key or the hook's user.
+    pub key_name: String,
+    /// The name servers to wait for; the zone's own when empty.
+    pub name_servers: Vec<String>,
+}
+
+/// How a DNS provider takes records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DnsKind {
+    /// Dynamic updates with TSIG.
+    Rfc2136,
+    /// Cloudflare's API.
+    Cloudflare,
+    /// An HTTP endpoint of the user's.
+    Hook,
+}
+
+impl DnsProvider {
+    /// The name that the secret is sealed and stored under.
+    pub const SEALED_AS: &str = "acme-dns-secret";
+
+    /// The longest of its zones that contains a name.
+    pub fn zone_of(&self, name: &str) -> Option<&str> {
+        let contains =
+            |zone: &&str| name.strip_suffix(*zone).is_some_and(|it| it.is_empty() || it.ends_with('.'));
+        self.zones.iter().map(String::as_str).filter(contains).max_by_key(|it| it.len())
+    }
+}
+
+/// A TXT value that may be published.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TxtRecord {
+    /// The record's name.
+    pub name: String,
+    /// The value.
+    pub value: String,
+    /// When it was first stored.
+    pub created_at: UnixMillis,
+}
+
+/// The access rules that were set for a name and path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rules {
+    /// The DNS name or wildcard.
+    pub name: String,
+    /// Whether the kinds of rule that are not set come from shorter paths and the wildcard.
+    pub inherit: bool,
+    /// The path and its rules.
+    pub access: AccessRules,
+}
+
+impl Rules {
+    /// The state of a name and path before any rule is set.
+    pub fn none(at: &Domain) -> Self {
+        let access = AccessRules { path: at.path.clone(), ..AccessRules::default() };
+        Self { name: at.name.clone(), inherit: true, access }
+    }
+
+    /// Whether they change nothing.
+    pub fn is_empty(&self) -> bool {
+        self.inherit
+            && self.access == AccessRules { path: self.access.path.clone(), ..AccessRules::default() }
+    }
+}
+
+/// Whether `pattern` is a name, or the wildcard that matches it.
+pub fn name_covers(pattern: &str, name: &str) -> bool {
+    pattern == name
+        || name.split_once('.').is_some_and(|(_, parent)| pattern.strip_prefix("*.") == Some(parent))
 }
 
 impl Default for Settings {
@@ -43,6 +127,7 @@ impl Default for Settings {
             acme_email: String::new(),
             acme_ca_pem: String::new(),
             dns_check: true,
+            dns: None,
         }
     }
 }
@@ -127,8 +212,7 @@ pub struct Certificate {
 impl Certificate {
     /// Whether it names a domain exactly or by wildcard.
     pub fn covers(&self, name: &str) -> bool {
-        let parent = name.split_once('.').map(|(_, parent)| parent);
-        self.names.iter().any(|own| own == name || (parent.is_some() && own.strip_prefix("*.") == parent))
+        self.names.iter().any(|own| name_covers(own, name))
     }
 
     /// The name that its key is sealed and stored under.

@@ -32,7 +32,13 @@ pub(super) fn merge(state: &mut DesiredState, unclaimed: &DesiredState) {
     let ingress = state.ingress.get_or_insert_with(|| Ingress { routes: Vec::new(), ..kept.clone() });
     for route in &kept.routes {
         match ingress.routes.iter_mut().find(|it| it.domain.key() == route.domain.key()) {
-            Some(same) => same.upstreams.extend_from_slice(&route.upstreams),
+            Some(same) => {
+                same.upstreams.extend_from_slice(&route.upstreams);
+                // The kept backends stay behind their rules.
+                if same.rules.is_empty() {
+                    same.rules.clone_from(&route.rules);
+                }
+            }
             None => ingress.routes.push(route.clone()),
         }
     }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, ProjectId};
+use model::UnixMillis;
 use model::hosting::Service;
-use model::hosting::ingress::{Certificate, Domains, Order, Settings};
+use model::hosting::ingress::{Certificate, DnsProvider, Domains, Order, Rules, Settings, TxtRecord};
 
 use super::{json, projects};
 use crate::audit::{self, AuditEntry};
@@ -29,6 +30,12 @@ pub struct IngressRows {
     pub keys: BTreeMap<CertificateId, SealedSecret>,
     /// The orders, by name.
     pub orders: Vec<Order>,
+    /// The access rules, by name and path.
+    pub rules: Vec<Rules>,
+    /// The DNS provider's sealed secret.
+    pub dns_secret: Option<SealedSecret>,
+    /// The TXT records that may be published, newest first.
+    pub txt_records: Vec<TxtRecord>,
 }
 
 /// One change of ingress state.
@@ -48,6 +55,14 @@ pub enum IngressWrite {
     PutOrder(Order),
     /// Removes the order for a name.
     RemoveOrder(String),
+    /// Replaces the rules of a name and path. Empty ones are not stored.
+    Rules(Rules),
+    /// Replaces or removes the DNS provider's secret.
+    DnsSecret(Option<SealedSecret>, UnixMillis),
+    /// Adds a TXT record, unless it is known.
+    AddTxtRecord(TxtRecord),
+    /// Removes a TXT record.
+    RemoveTxtRecord(TxtRecord),
 }
 
 impl Store {
@@ -62,7 +77,18 @@ impl Store {
             let (keys, certificates) = sealed.map(|(it, key)| ((it.id.clone(), key), it)).unzip();
             let sql = "SELECT name, cert_id, host_id, due_at, limited_until, ca_failures, check_failures, error
                        FROM acme_order ORDER BY name";
-            Ok(IngressRows { settings: settings.unwrap_or_default(), domains: domains(conn)?, certificates, keys, orders: all(conn, sql, order)? })
+            let secret = format!("SELECT key_id, ciphertext FROM secret WHERE name = '{}'", DnsProvider::SEALED_AS);
+            let txt = |row: &Row<'_>| Ok(TxtRecord { name: row.get(0)?, value: row.get(1)?, created_at: millis(row, 2)? });
+            Ok(IngressRows {
+                settings: settings.unwrap_or_default(),
+                domains: domains(conn)?,
+                certificates,
+                keys,
+                orders: all(conn, sql, order)?,
+                rules: all(conn, "SELECT spec FROM domain_rules ORDER BY name, path", |row| json::read(row, 0, "access rules"))?,
+                dns_secret: all(conn, &secret, |row| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? }))?.pop(),
+                txt_records: all(conn, "SELECT name, value, created_at FROM acme_txt_record ORDER BY created_at DESC", txt)?,
+            })
         })
         .await
     }
@@ -137,6 +163,26 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
             )?
         }
         IngressWrite::RemoveOrder(name) => conn.execute("DELETE FROM acme_order WHERE name = ?1", [name])?,
+        IngressWrite::Rules(it) if it.is_empty() => {
+            conn.execute("DELETE FROM domain_rules WHERE name = ?1 AND path = ?2", (&it.name, &it.access.path))?
+        }
+        IngressWrite::Rules(it) => conn.execute(
+            "INSERT INTO domain_rules VALUES (?1, ?2, ?3) ON CONFLICT (name, path) DO UPDATE SET spec = ?3",
+            (&it.name, &it.access.path, json::text(it, "access rules")?),
+        )?,
+        IngressWrite::DnsSecret(None, _) => conn.execute("DELETE FROM secret WHERE name = ?1", [DnsProvider::SEALED_AS])?,
+        IngressWrite::DnsSecret(Some(it), now) => conn.execute(
+            "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)
+             ON CONFLICT (name) DO UPDATE SET key_id = ?2, ciphertext = ?3, updated_at = ?4",
+            (DnsProvider::SEALED_AS, &it.key_id, &it.ciphertext, now.0),
+        )?,
+        IngressWrite::AddTxtRecord(it) => conn.execute(
+            "INSERT INTO acme_txt_record VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING",
+            (&it.name, &it.value, it.created_at.0),
+        )?,
+        IngressWrite::RemoveTxtRecord(it) => {
+            conn.execute("DELETE FROM acme_txt_record WHERE name = ?1 AND value = ?2", (&it.name, &it.value))?
+        }
     };
     Ok(())
 }

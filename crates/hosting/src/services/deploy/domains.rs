@@ -1,6 +1,6 @@
 //! Refuses plans whose domains are taken or cannot be served, or whose ports collide with the ingress.
 
-use model::hosting::ingress::Settings;
+use model::hosting::ingress::{Settings, name_covers};
 use model::service::domain::Domain;
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 use server_base::clock;
@@ -21,7 +21,8 @@ pub(super) async fn check(services: &Services, mut outline: Outline) -> Result<O
     let replanned = |id| outline.planned.iter().any(|it| it.service.id == id);
     let kept = claims.iter().filter(|it| it.manual || !replanned(it.service.id.clone()));
     let mut owners: Vec<_> = kept.map(|it| (it.domain.key(), it.owner())).collect();
-    let mut adds_domain = false;
+    let (mut adds_domain, dns) = (false, rows.settings.dns.as_ref());
+    let has_rules = |domain: &Domain| rows.rules.iter().any(|it| name_covers(&it.name, &domain.name));
     for planned in &outline.planned {
         let (name, owner) =
             (&planned.service.name, format!("{}/{}", outline.project.name, planned.service.name));
@@ -36,10 +37,27 @@ pub(super) async fn check(services: &Services, mut outline: Outline) -> Result<O
             }
             adds_domain = true;
             let about = |why| format!("{name}: {domain}: {why}");
-            if let Some(why) = lacks_wildcard(domain, &rows.certificates, now) {
+            if let Some(why) = lacks_wildcard(domain, &rows.certificates, dns, now) {
                 outline.refusals.push(about(why));
             } else if domain.https && best(&rows.certificates, &domain.name, now).is_none() {
-                outline.warnings.extend(unobtainable(&domain.name, &rows.settings.acme_directory).map(about));
+                outline
+                    .warnings
+                    .extend(unobtainable(&domain.name, &rows.settings.acme_directory, dns).map(about));
+            }
+            if claims.iter().any(|it| it.domain.name == domain.name) {
+                continue;
+            }
+            if has_rules(domain) {
+                outline
+                    .warnings
+                    .push(about("its name already has access rules; see `muster domains rules list`"));
+            } else if let Some(it) =
+                claims.iter().find(|it| it.service.id == planned.service.id && has_rules(it.domain))
+            {
+                outline.warnings.push(format!(
+                    "{name}: {domain} serves the service without the access rules of {}; set its own with `muster domains rules set`",
+                    it.domain.name
+                ));
             }
         }
     }

@@ -1,7 +1,9 @@
 //! `muster domains`.
 
+pub(super) mod rules;
+
 use api::Client;
-use api::ingress::{Domain, NewDomain};
+use api::ingress::{Domain, NewDomain, NewDomainWithRules};
 
 use super::{or_dash, parts};
 use crate::cli::ingress::{DomainsAdd, DomainsArgs, DomainsVerb, Listing};
@@ -17,7 +19,8 @@ pub(crate) fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure>
     runtime()?.block_on(async {
         match args.verb {
             DomainsVerb::List(args) => list(&args, global).await,
-            DomainsVerb::Add(args) => add(args, global).await,
+            DomainsVerb::Add(args) => add(*args, global).await,
+            DomainsVerb::Rules(verb) => rules::run(verb, global).await,
             DomainsVerb::Rm { domain, consent, connection } => {
                 remove(&client(&connection, global)?, &domain, consent).await
             }
@@ -70,10 +73,10 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
     let (project, service) = parts(&args.service, "service")?;
     let domain = model::service::domain::parse(&args.domain).map_err(Failure::usage)?;
     let new = NewDomain {
-        name: domain.name,
+        name: domain.name.clone(),
         project: project.to_owned(),
         service: service.to_owned(),
-        path: Some(domain.path),
+        path: Some(domain.path.clone()),
         port: args.port,
         https: Some(!args.no_https),
         protocol: Some(args.protocol),
@@ -83,11 +86,15 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
     };
     let client = client(&args.listing.connection, global)?;
     let addresses: Vec<_> = client.ingress().await?.hosts.into_iter().flat_map(|it| it.addresses).collect();
-    let added = client.add_domain(&new).await?;
+    let added = match rules::change(args.rules, &client, &domain).await? {
+        Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
+        None => client.add_domain(&new).await?,
+    };
+    let rules = rules::of_name(&client, &added.name).await;
     let text = || {
         let hint =
             format!("Point the DNS records of {} to: {}", added.name, or_dash(Some(&addresses.join(", "))));
-        format!("{}\n\n{}", table(std::slice::from_ref(&added)), safe(&hint))
+        format!("{}{rules}\n\n{}", table(std::slice::from_ref(&added)), safe(&hint))
     };
     output::value(args.listing.output.format, &added, text, || vec![added.id()])
 }
@@ -101,6 +108,10 @@ async fn remove(client: &Client, text: &str, consent: Consent) -> Result<(), Fai
     if agree(consent, &safe(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)))? {
         client.remove_domain(&domain.name, &domain.path).await?;
         output::line(&format!("domain/{id} removed"))?;
+        let kept = rules::of_name(client, &domain.name).await;
+        if !kept.is_empty() {
+            output::line(&format!("These rules stay until `muster domains rules rm`:{kept}"))?;
+        }
     }
     Ok(())
 }

@@ -2,8 +2,12 @@
 
 use std::path::Path;
 
-use api::ingress::{CertificateUpload, DomainCertificate, Ingress, IngressChange};
+use api::Client;
+use api::ingress::{
+    CertificateUpload, DnsProvider, DomainCertificate, Ingress, IngressChange, NewDnsProvider,
+};
 
+use super::domains::rules::secrets;
 use super::{or_dash, page};
 use crate::cli::Global;
 use crate::cli::ingress::{CertificatesVerb, IngressArgs, IngressSet, IngressVerb, Listing};
@@ -16,8 +20,11 @@ use crate::output::{self, safe};
 pub(crate) fn ingress(args: IngressArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
         match args.verb {
-            IngressVerb::Status(args) => print(&args, &client(&args.connection, global)?.ingress().await?),
-            IngressVerb::Set(args) => set(args, global).await,
+            IngressVerb::Status(args) => {
+                let client = client(&args.connection, global)?;
+                print(&args, &client, &client.ingress().await?).await
+            }
+            IngressVerb::Set(args) => set(*args, global).await,
             IngressVerb::Certificates(verb) => certificates(verb, global).await,
         }
     })
@@ -25,6 +32,7 @@ pub(crate) fn ingress(args: IngressArgs, global: &Global) -> Result<(), Failure>
 
 async fn set(args: IngressSet, global: &Global) -> Result<(), Failure> {
     let roots = |path: String| if path.is_empty() { Ok(path) } else { read(path.as_ref()) };
+    let provider = dns_provider(&args)?;
     let change = IngressChange {
         http_port: args.http_port,
         https_port: args.https_port,
@@ -35,7 +43,30 @@ async fn set(args: IngressSet, global: &Global) -> Result<(), Failure> {
         acme_ca_pem: args.acme_ca.map(roots).transpose()?,
         dns_check: args.dns_check,
     };
-    print(&args.listing, &client(&args.listing.connection, global)?.change_ingress(&change).await?)
+    let client = client(&args.listing.connection, global)?;
+    match (provider, args.dns_provider) {
+        (Some(provider), _) => drop(client.set_dns_provider(&provider).await?),
+        (None, Some(_)) => client.remove_dns_provider().await?,
+        (None, None) => {}
+    }
+    let ingress = match change == IngressChange::default() {
+        true => client.ingress().await?,
+        false => client.change_ingress(&change).await?,
+    };
+    print(&args.listing, &client, &ingress).await
+}
+
+fn dns_provider(args: &IngressSet) -> Result<Option<NewDnsProvider>, Failure> {
+    let Some(kind) = args.dns_provider.clone().filter(|it| it != "none") else { return Ok(None) };
+    if args.dns_zone.is_empty() {
+        return Err(Failure::usage("--dns-provider needs --dns-zone, such as --dns-zone example.com"));
+    }
+    let mut provider = DnsProvider::default();
+    (provider.kind, provider.zones) = (kind, args.dns_zone.clone());
+    provider.endpoint = args.dns_endpoint.clone().unwrap_or_default();
+    provider.key_name = args.dns_key_name.clone().unwrap_or_default();
+    provider.name_servers.clone_from(&args.dns_name_server);
+    Ok(Some(NewDnsProvider { provider, secret: secrets(vec!["DNS provider's secret".to_owned()])?.concat() }))
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
@@ -43,16 +74,19 @@ fn read(path: &Path) -> Result<String, Failure> {
     files::text(std::fs::File::open(path).map_err(|error| files::unreadable(&name, &error))?, &name)
 }
 
-fn print(args: &Listing, ingress: &Ingress) -> Result<(), Failure> {
+async fn print(args: &Listing, client: &Client, ingress: &Ingress) -> Result<(), Failure> {
+    // An older server has no such route.
+    let provider = client.dns_provider().await.unwrap_or_default().provider;
+    let provider = provider.map(|it| format!("{} for {}", it.kind, it.zones.join(", ")));
     output::value(
         args.output.format,
         ingress,
-        || status(ingress),
+        || status(ingress, provider.as_deref()),
         || ingress.hosts.iter().map(|it| it.name.clone()).collect(),
     )
 }
 
-fn status(Ingress { settings, hosts, traffic }: &Ingress) -> String {
+fn status(Ingress { settings, hosts, traffic }: &Ingress, provider: Option<&str>) -> String {
     let mut parts = vec![page(&[
         ("ports", format!("{} (HTTP), {} (HTTPS)", settings.http_port, settings.https_port)),
         ("access log", settings.access_log.to_string()),
@@ -60,6 +94,7 @@ fn status(Ingress { settings, hosts, traffic }: &Ingress) -> String {
         ("ACME directory", safe(&settings.acme_directory)),
         ("ACME email", or_dash(Some(&settings.acme_email))),
         ("DNS check", settings.dns_check.to_string()),
+        ("DNS provider", or_dash(provider)),
     ])];
     let rows = hosts.iter().map(|it| {
         let state = if it.online { it.error.as_deref().unwrap_or("online") } else { "offline" };

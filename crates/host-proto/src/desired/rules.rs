@@ -1,0 +1,76 @@
+//! Access rules of a route, and the wire form that keeps a reader that does not know them from serving it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Domain, HttpRoute, Upstream};
+use crate::id::ServiceId;
+use crate::secret::Secret;
+
+/// What applies to the requests under a path prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AccessRules {
+    /// Path prefix without a trailing slash; empty for all paths.
+    pub path: String,
+    /// The URL to redirect to, without a trailing slash. The request's path and query are appended.
+    pub redirect: Option<String>,
+    /// CIDR ranges of the clients that are admitted; empty for all.
+    pub allow: Vec<String>,
+    /// Users of basic authentication, each with `pbkdf2-sha256$ROUNDS$SALT$HASH` in base64.
+    pub users: BTreeMap<String, Secret>,
+    /// The service that approves each request.
+    pub forward_auth: Option<ForwardAuth>,
+    /// Response headers by lower-case name. An empty value removes the header.
+    pub headers: BTreeMap<String, String>,
+}
+
+/// A service that is asked through its own route.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ForwardAuth {
+    /// Its DNS name.
+    pub name: String,
+    /// The path and query to request.
+    pub target: String,
+    /// Lower-case names of its response headers that are passed to the backend.
+    pub copy_headers: Vec<String>,
+    /// Where a browser goes after status 401.
+    pub sign_in: Option<String>,
+}
+
+/// The backends of a route with rules travel inside `guarded`. An older agent or netd sees a route without backends, and
+/// answers 503.
+#[derive(Serialize, Deserialize)]
+pub(super) struct WireRoute {
+    domain: Domain,
+    service_id: ServiceId,
+    service: String,
+    upstreams: Vec<Upstream>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    guarded: Option<Guarded>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Guarded {
+    rules: Vec<AccessRules>,
+    upstreams: Vec<Upstream>,
+}
+
+impl From<HttpRoute> for WireRoute {
+    fn from(HttpRoute { domain, service_id, service, upstreams, rules }: HttpRoute) -> Self {
+        let (upstreams, guarded) = match rules.is_empty() {
+            true => (upstreams, None),
+            false => (Vec::new(), Some(Guarded { rules, upstreams })),
+        };
+        Self { domain, service_id, service, upstreams, guarded }
+    }
+}
+
+impl From<WireRoute> for HttpRoute {
+    fn from(WireRoute { domain, service_id, service, upstreams, guarded }: WireRoute) -> Self {
+        let Guarded { rules, upstreams } = guarded.unwrap_or(Guarded { rules: Vec::new(), upstreams });
+        Self { domain, service_id, service, upstreams, rules }
+    }
+}

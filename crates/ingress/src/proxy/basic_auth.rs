@@ -1,0 +1,115 @@
+//! Basic authentication (RFC 7617). The slow hash is computed only until a user's password has been seen once; from then
+//! on, right and wrong passwords cost one SHA-256. Guessing is limited by address.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{self, Digest};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use host_proto::Secret;
+use http::{HeaderValue, StatusCode};
+
+use super::forward::Failure;
+use crate::lock;
+
+pub(super) const UNAUTHORIZED: Failure =
+    Failure(StatusCode::UNAUTHORIZED, "a user name and password are required");
+const THROTTLED: Failure = Failure(StatusCode::TOO_MANY_REQUESTS, "too many wrong passwords; wait a minute");
+
+/// Wrong passwords per user, address and window.
+const MAX_FAILURES: u8 = 10;
+const WINDOW: Duration = Duration::from_secs(60);
+/// When this many addresses have failed in one window, the user is locked until it ends.
+const MAX_ADDRESSES: usize = 4096;
+/// Longest wait for a turn to compute a slow hash.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Held while a slow hash is computed.
+pub(super) type Turn = Arc<tokio::sync::Mutex<()>>;
+
+/// One password hash, with what was learnt about it.
+pub(super) struct Verifier {
+    hash: Secret,
+    turn: Turn,
+    known: OnceLock<Digest>,
+    failures: Mutex<(Instant, HashMap<IpAddr, u8>)>,
+}
+
+pub(super) async fn check(
+    users: &HashMap<String, Arc<Verifier>>,
+    header: Option<HeaderValue>,
+    ip: IpAddr,
+) -> Result<(), Failure> {
+    let (user, password) = header.as_ref().and_then(credentials).ok_or(UNAUTHORIZED)?;
+    let verifier = users.get(&user).ok_or(UNAUTHORIZED)?.clone();
+    let (digest, source) = (verifier.digest(&password), source(ip));
+    if let Some(verdict) = verifier.quickly(digest, source) {
+        return verdict;
+    }
+    let turn = verifier.turn.clone().lock_owned();
+    let turn = tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| THROTTLED)?;
+    if let Some(verdict) = verifier.quickly(digest, source) {
+        return verdict;
+    }
+    // The thread keeps the turn, so a client that leaves early does not free it.
+    let slowly = tokio::task::spawn_blocking(move || {
+        let (_turn, started) = (turn, Instant::now());
+        if crate::password::verify(&verifier.hash, &password) {
+            verifier.known.get_or_init(|| digest);
+            return Ok(());
+        }
+        *lock(&verifier.failures).1.entry(source).or_default() += 1;
+        // Wrong passwords get at most a quarter of one core.
+        std::thread::sleep(started.elapsed() * 3);
+        Err(UNAUTHORIZED)
+    });
+    slowly.await.unwrap_or(Err(UNAUTHORIZED))
+}
+
+fn credentials(header: &HeaderValue) -> Option<(String, Vec<u8>)> {
+    let (_, token) = header.to_str().ok()?.split_once(' ').filter(|it| it.0.eq_ignore_ascii_case("basic"))?;
+    let mut user = STANDARD.decode(token.trim()).ok()?;
+    let password = user.split_off(user.iter().position(|it| *it == b':')? + 1);
+    user.pop();
+    Some((String::from_utf8(user).ok()?, password))
+}
+
+/// An IPv6 client usually has a whole /64.
+fn source(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(_) => ip,
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+    }
+}
+
+impl Verifier {
+    pub(super) fn new(hash: &Secret, turn: &Turn) -> Arc<Self> {
+        let failures = Mutex::new((Instant::now(), HashMap::new()));
+        Arc::new(Self { hash: hash.clone(), turn: turn.clone(), known: OnceLock::new(), failures })
+    }
+
+    pub(super) fn is_for(&self, hash: &Secret) -> bool {
+        self.hash == *hash
+    }
+
+    fn digest(&self, password: &[u8]) -> Digest {
+        digest::digest(&digest::SHA256, &[self.hash.expose().as_bytes(), password].concat())
+    }
+
+    /// The verdict, unless it needs the slow hash.
+    fn quickly(&self, digest: Digest, source: IpAddr) -> Option<Result<(), Failure>> {
+        let (since, failures) = &mut *lock(&self.failures);
+        if since.elapsed() >= WINDOW {
+            (*since, *failures) = (Instant::now(), HashMap::new());
+        }
+        if failures.len() >= MAX_ADDRESSES || failures.get(&source).is_some_and(|it| *it >= MAX_FAILURES) {
+            return Some(Err(THROTTLED));
+        }
+        let verdict = verify_slices_are_equal(self.known.get()?.as_ref(), digest.as_ref());
+        Some(verdict.map_err(|_| UNAUTHORIZED).inspect_err(|_| *failures.entry(source).or_default() += 1))
+    }
+}

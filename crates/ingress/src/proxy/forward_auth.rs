@@ -1,0 +1,115 @@
+//! Forward authentication. The service is asked through its own route, so a rule cannot make the host connect to anything
+//! but replicas. Only status 2xx admits a request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_proto::desired::ForwardAuth;
+use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, SET_COOKIE, TE, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::body::RequestBody;
+use super::forward::{self, Failure};
+use super::headers::{self, Origin};
+use super::record::Record;
+use super::table::{Route, Table};
+
+const NOT_SERVED: Failure =
+    Failure(StatusCode::SERVICE_UNAVAILABLE, "no domain serves the forward auth address");
+const PROTECTED: Failure =
+    Failure(StatusCode::SERVICE_UNAVAILABLE, "the forward auth address itself requires authentication");
+const NO_ANSWER: &str = "the forward auth service did not answer";
+/// The body of an approval is read within these limits, so that its connection can be reused.
+const DRAIN: (usize, Duration) = (64 * 1024, Duration::from_secs(1));
+
+/// The request to the authentication service.
+pub(super) struct Question {
+    route: Arc<Route>,
+    request: Request<RequestBody>,
+    copy: Vec<HeaderName>,
+    sign_in: Option<HeaderValue>,
+}
+
+pub(super) enum Verdict {
+    /// With the cookies that the service sets.
+    Approved(Vec<HeaderValue>),
+    SignIn(HeaderValue),
+    Refused(Response<Incoming>),
+}
+
+impl Question {
+    /// `original` has its forwarded headers, and still the target that the client sent.
+    pub(super) fn new(
+        table: &Table,
+        auth: &ForwardAuth,
+        origin: Origin,
+        host: &HeaderValue,
+        original: &Request<Incoming>,
+    ) -> Result<Self, Failure> {
+        let mut request = Request::get(&auth.target).body(RequestBody::default()).map_err(|_| NOT_SERVED)?;
+        let path = request.uri().path();
+        let route = table.routes(&auth.name).iter().find(|it| it.matches(path)).ok_or(NOT_SERVED)?.clone();
+        // Its responses reach the client, so its own rules must admit the client.
+        if let Some(guard) = route.guards.select(path)? {
+            guard.admit(origin)?;
+            if guard.authenticates() {
+                return Err(PROTECTED);
+            }
+        }
+        let target = original.uri().path_and_query().map_or("/", |it| it.as_str());
+        let fields = request.headers_mut();
+        fields.clone_from(original.headers());
+        for name in [CONNECTION, CONTENT_LENGTH, TE, UPGRADE] {
+            fields.remove(name);
+        }
+        route.guards.strip(fields);
+        headers::join_cookies(fields);
+        fields.insert("x-forwarded-method", original.method().as_str().try_into().map_err(|_| NOT_SERVED)?);
+        fields.insert("x-forwarded-uri", target.try_into().map_err(|_| NOT_SERVED)?);
+        let name = auth.name.as_str().try_into().map_err(|_| NOT_SERVED)?;
+        route.retarget(&mut request, name).ok_or(NOT_SERVED)?;
+        let sign_in = auth.sign_in.as_ref().filter(|_| is_navigation(original)).and_then(|url| {
+            let scheme = if origin.secure { "https" } else { "http" };
+            let back = format!("{scheme}://{}{target}", host.to_str().ok()?);
+            let separator = if url.contains('?') { '&' } else { '?' };
+            format!("{url}{separator}rd={}", utf8_percent_encode(&back, NON_ALPHANUMERIC)).try_into().ok()
+        });
+        Ok(Self {
+            route,
+            request,
+            copy: auth.copy_headers.iter().flat_map(|it| it.parse()).collect(),
+            sign_in,
+        })
+    }
+
+    /// After an approval, `fields` has the copied headers of the response and none of the client's of those names.
+    pub(super) async fn ask(self, fields: &mut HeaderMap, record: &mut Record) -> Result<Verdict, Failure> {
+        let sent = forward::send(&self.route, self.request, record).await;
+        let response = sent.map_err(|Failure(status, _)| Failure(status, NO_ANSWER))?;
+        if let Some(url) = self.sign_in.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+            return Ok(Verdict::SignIn(url));
+        }
+        if !response.status().is_success() {
+            return Ok(Verdict::Refused(response));
+        }
+        let (head, body) = response.into_parts();
+        for name in &self.copy {
+            fields.remove(name);
+            for value in head.headers.get_all(name) {
+                fields.append(name, value.clone());
+            }
+        }
+        let _ = tokio::time::timeout(DRAIN.1, Limited::new(body, DRAIN.0).collect()).await;
+        record.lease = None;
+        Ok(Verdict::Approved(head.headers.get_all(SET_COOKIE).iter().cloned().collect()))
+    }
+}
+
+/// Scripts and API clients need the 401 rather than a sign-in page.
+fn is_navigation(request: &Request<Incoming>) -> bool {
+    let accept = request.headers().get(ACCEPT).and_then(|it| it.to_str().ok());
+    request.method() == Method::GET && accept.is_some_and(|it| it.contains("text/html"))
+}

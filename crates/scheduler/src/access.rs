@@ -1,0 +1,68 @@
+//! Works out which access rules apply to each route. Hosts get the result, and know nothing of inheritance.
+
+use std::collections::BTreeSet;
+
+use host_proto::desired::{AccessRules, HttpRoute};
+use model::hosting::ingress::{Claim, Rules, name_covers};
+
+/// Gives every route the rules of its name. A name with rules that only a wildcard serves gets copies of the wildcard's
+/// routes, so that a host which knows no rules does not serve it through the wildcard.
+pub fn guard(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
+    let names: BTreeSet<&str> = rules.iter().map(|it| it.name.as_str()).collect();
+    for name in names {
+        if !routes.iter().any(|it| it.domain.name == name) {
+            let mut copies: Vec<_> =
+                routes.iter().filter(|it| name_covers(&it.domain.name, name)).cloned().collect();
+            copies.iter_mut().for_each(|it| name.clone_into(&mut it.domain.name));
+            routes.extend(copies);
+        }
+    }
+    routes.iter_mut().for_each(|route| route.rules = effective(rules, &route.domain.name));
+    routes
+}
+
+/// The rules of a name for each path that has any, shortest path first. Each kind of rule comes from the longest prefix
+/// that sets it, and from the name before its wildcard.
+pub fn effective(rules: &[Rules], name: &str) -> Vec<AccessRules> {
+    let mut sets: Vec<_> = rules.iter().filter(|it| name_covers(&it.name, name)).collect();
+    sets.sort_by_key(|it| (&it.access.path, it.name == name));
+    let mut paths: Vec<_> = sets.iter().map(|it| &it.access.path).collect();
+    paths.dedup();
+    let at = |path: &String| {
+        let above = sets.iter().filter(|it| is_under(path, &it.access.path));
+        above.fold(AccessRules::default(), |parent, it| match it.inherit {
+            true => inherit(parent, it.access.clone()),
+            false => it.access.clone(),
+        })
+    };
+    paths.into_iter().map(at).collect()
+}
+
+fn inherit(mut parent: AccessRules, own: AccessRules) -> AccessRules {
+    parent.headers.extend(own.headers);
+    AccessRules {
+        path: own.path,
+        redirect: own.redirect.or(parent.redirect),
+        allow: if own.allow.is_empty() { parent.allow } else { own.allow },
+        users: if own.users.is_empty() { parent.users } else { own.users },
+        forward_auth: own.forward_auth.or(parent.forward_auth),
+        headers: parent.headers,
+    }
+}
+
+fn is_under(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+}
+
+/// Why the forward authentication of `access` refuses every request.
+pub fn forward_auth_problem(access: &AccessRules, claims: &[Claim<'_>], rules: &[Rules]) -> Option<String> {
+    let auth = access.forward_auth.as_ref()?;
+    let (name, target) = (&auth.name, &auth.target);
+    if !claims.iter().any(|it| name_covers(&it.domain.name, name) && is_under(target, &it.domain.path)) {
+        return Some(format!("requests get 503 until a domain serves {name}{target}"));
+    }
+    let own = effective(rules, name).into_iter().rfind(|it| is_under(target, &it.path))?;
+    (own.forward_auth.is_some() || !own.users.is_empty()).then(|| {
+        format!("requests get 503, because {name}{target} itself requires authentication; set --inherit false on its path")
+    })
+}
