@@ -1,5 +1,7 @@
 //! /api/v1/projects, /services, /deployments and what belongs to them: what runs on hosts.
 
+pub mod source;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};

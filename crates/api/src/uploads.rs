@@ -13,7 +13,8 @@ use crate::services::{Deploy, Plan, PlannedService, TextFile};
 #[schema(as = Deploy)]
 #[non_exhaustive]
 pub struct DeployRequest {
-    /// Compose files; later files override earlier ones.
+    /// Compose files; later files override earlier ones. With `redeploy`, they replace the stored ones if given.
+    #[serde(default)]
     pub files: Vec<TextFile>,
     /// Values of the variables that the files use.
     #[serde(default)]
@@ -53,6 +54,12 @@ pub struct DeployRequest {
     /// Take over a Docker Compose project, with its volumes and directories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt: Option<crate::adoption::Adopt>,
+    /// Allow the host access that each service already has, and no more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_host_access: bool,
+    /// Start from the stored source. Variables and the contents of files in this request override stored ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redeploy: Option<crate::services::source::Redeploy>,
 }
 
 impl From<Deploy> for DeployRequest {

@@ -60,9 +60,10 @@ async fn start(
     let (project, services) = (project_name(&name)?, &context.services);
     let (wish, needed) = services.read_with_builds(&project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
+    let body = wish.source.effective();
     for needed in needed {
-        if let Some(task) = &needed.task {
-            builds.push(task.id.clone());
+        if needed.task.is_some() || needed.image().is_some() {
+            builds.extend(needed.task.map(|it| it.id));
             continue;
         }
         let archives = needed

@@ -112,6 +112,7 @@ impl Services {
         live: Arc<LiveHosts>,
         ranges: Ranges,
     ) -> Result<Arc<Self>, StoreError> {
+        store.seal_projects(sealer.clone()).await?;
         let epoch = epoch_of(&store).await?;
         let (dirty, queue) = mpsc::unbounded_channel();
         let services = Arc::new(Self {

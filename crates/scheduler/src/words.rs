@@ -128,6 +128,6 @@ fn sets<T: Display>(
 ) {
     let before: BTreeSet<String> = before.map(|it| it.to_string()).collect();
     let after: BTreeSet<String> = after.map(|it| it.to_string()).collect();
-    lines.extend(before.difference(&after).map(|gone| format!("{what} {gone} goes")));
-    lines.extend(after.difference(&before).map(|new| format!("{what} {new} comes")));
+    lines.extend(before.difference(&after).map(|gone| format!("{what} {gone} removed")));
+    lines.extend(after.difference(&before).map(|new| format!("{what} {new} added")));
 }

@@ -77,7 +77,8 @@ impl Store {
         self.write(Durability::Behind, 1, move |db| {
             let sql = "DELETE FROM content_blob WHERE sha256 IN (
                            SELECT sha256 FROM content_blob c WHERE created_at < $1
-                           AND NOT EXISTS (SELECT 1 FROM release_blob b WHERE b.sha256 = c.sha256) LIMIT 16)";
+                           AND NOT EXISTS (SELECT 1 FROM release_blob b WHERE b.sha256 = c.sha256)
+                           AND NOT EXISTS (SELECT 1 FROM project_source_blob b WHERE b.sha256 = c.sha256) LIMIT 16)";
             Ok(db.conn.execute(sql, [before.0])?)
         })
         .await

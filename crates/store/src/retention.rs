@@ -58,10 +58,13 @@ const RELEASES: &str = "DELETE FROM service_release WHERE id IN (SELECT l.id FRO
     LIMIT 500)";
 
 /// A release's first successful deployment marks it as one to roll back to, and stays as long as the release.
+/// So do the deployments that hold a project's current source.
 const DEPLOYMENTS: &str =
     "DELETE FROM deployment WHERE id IN (SELECT id FROM deployment WHERE finished_at < ?1
     AND id NOT IN (
         SELECT max(id) FROM deployment GROUP BY project_id
+        UNION SELECT max(d.id) FROM deployment d JOIN project_source s ON s.deployment_id = d.id
+            WHERE d.state = 'done' GROUP BY d.project_id
         UNION SELECT min(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
     LIMIT 500)";

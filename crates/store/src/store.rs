@@ -13,6 +13,7 @@ use opamp_proto::InstanceUid;
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::StoreError;
+use crate::hosting::sealed::Vault;
 use crate::open::{self, Opened};
 use crate::options::{OpenOptions, Purpose};
 use crate::postgres::{self, Role, Session, Target};
@@ -43,6 +44,7 @@ struct Inner {
     busy_timeout: Duration,
     /// Whether the index of attributes does not know every agent yet.
     behind: Arc<AtomicBool>,
+    vault: Vault,
 }
 
 /// What has the file open, until the store is closed.
@@ -87,6 +89,7 @@ impl Store {
             busy_timeout: options.busy_timeout,
             // Until the writer has looked, nobody knows.
             behind: Arc::new(AtomicBool::new(serves)),
+            vault: Vault::default(),
         };
         for (index, conn) in readers.into_iter().enumerate() {
             let queue = Arc::clone(&inner.reads);
@@ -237,6 +240,10 @@ impl Store {
             body(reader)
         })
         .await
+    }
+
+    pub(crate) fn vault(&self) -> Vault {
+        self.inner.vault.clone()
     }
 
     pub(crate) fn busy_timeout(&self) -> Duration {

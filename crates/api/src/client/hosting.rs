@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::{Answer, Client, ClientError, path_part, with_query};
 use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
+use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
     Rollback, Scale, SecretList, Service, ServiceList, SetRegistry, SetSecret,
@@ -197,6 +198,31 @@ impl Client {
         self.begun((Method::POST, &(project_path(project) + "/deployments")), Some(request)).await
     }
 
+    /// `GET /projects/{project}/source`.
+    pub async fn project_source(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<ProjectSource, ClientError> {
+        let path = project_path(project) + "/source";
+        self.get(&with_query(&path, &[("deployment", deployment.map(str::to_owned))])).await
+    }
+
+    /// `GET /projects/{project}/variables`.
+    pub async fn project_variables(&self, project: &str) -> Result<ProjectVariableList, ClientError> {
+        self.get(&(project_path(project) + "/variables")).await
+    }
+
+    /// `PATCH /projects/{project}/variables`.
+    pub async fn change_project_variables(
+        &self,
+        project: &str,
+        change: &ChangeVariables,
+    ) -> Result<(), ClientError> {
+        let path = project_path(project) + "/variables";
+        self.exchange::<_, serde_json::Value>((Method::PATCH, &path), None, Some(change)).await.map(drop)
+    }
+
     /// `POST /blobs/missing`.
     pub async fn missing_blobs(&self, blobs: &BlobList) -> Result<BlobList, ClientError> {
         self.send(Method::POST, "/blobs/missing", Some(blobs)).await
@@ -258,6 +284,21 @@ impl Client {
     /// `POST /services/{project}/{service}/scale`. `None`: it has that many already.
     pub async fn scale(&self, project: &str, service: &str, to: Scale) -> Begun {
         self.begun((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
+    }
+
+    /// `POST /services/{project}/{service}/restart`.
+    pub async fn restart_service(&self, project: &str, service: &str) -> Begun {
+        self.begun((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>).await
+    }
+
+    /// `POST /services/{project}/{service}/stop`. `None`: it is stopped already.
+    pub async fn stop_service(&self, project: &str, service: &str) -> Begun {
+        self.begun((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>).await
+    }
+
+    /// `POST /services/{project}/{service}/start`. `None`: it is not stopped.
+    pub async fn start_service(&self, project: &str, service: &str) -> Begun {
+        self.begun((Method::POST, &(service_path(project, service) + "/start")), None::<&()>).await
     }
 
     /// `DELETE /services/{project}/{service}`.

@@ -24,10 +24,12 @@ fn mask(value: &mut Value) {
             // A Compose file: passwords often stand in it.
             let is_file = fields.len() == 2 && fields.contains_key("name");
             let is_webhook = fields.contains_key("events");
+            let is_variable = fields.contains_key("updated_by");
             for (name, value) in fields {
                 match (name.as_str(), &mut *value) {
                     ("url", _) if is_webhook => *value = "***".into(),
-                    ("secret", Value::String(_)) => *value = "***".into(),
+                    ("value", Value::String(_)) if is_variable => *value = "***".into(),
+                    ("secret" | "ssh_key", Value::String(_)) => *value = "***".into(),
                     ("text", Value::String(_)) if is_file => *value = "***".into(),
                     (name, Value::String(_)) if SECRET.contains(&name) => *value = "***".into(),
                     (name, Value::Object(inner)) if SECRETS.contains(&name) => {

@@ -39,6 +39,7 @@ mod offers;
 mod openapi;
 mod packages;
 mod persistence;
+mod project_source;
 mod proxies;
 mod recovery;
 mod restore;

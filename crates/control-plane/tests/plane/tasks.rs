@@ -171,6 +171,10 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
         let images: Vec<_> = replicas.into_iter().map(|it| (it.image.reference, it.image.digest)).collect();
         assert_eq!(images, vec![(format!("r.example/acme/shop-web@{digest}"), Some(digest.clone())); count]);
     }
+    // A remote context is otherwise built again unless the request names its build.
+    let again = Some(json!({"redeploy": {}}));
+    assert_eq!(api.call("POST", "/projects/shop/builds", again.clone()).await.1["items"], json!([]));
+    assert_eq!(api.call("POST", "/projects/shop/deployments", again).await.0, StatusCode::NO_CONTENT);
     // The finished build of a host that is away stays in use, so nothing is replaced.
     running[1].2.abort();
     testkit::until_async("the end", async || api.host("h2").await.address.is_none()).await;

@@ -31,12 +31,14 @@ pub(crate) struct Needed {
     pub(crate) build: compose::Build,
     /// The build that has produced it, or is doing so.
     pub(crate) task: Option<Task>,
+    /// The image that a stored source had for the same inputs.
+    kept: Option<String>,
 }
 
 impl Needed {
     /// The pushed image, once there is one.
     pub(crate) fn image(&self) -> Option<String> {
-        self.task.as_ref()?.image()
+        self.kept.clone().or_else(|| self.task.as_ref()?.image())
     }
 
     /// What a plan says about building it.
@@ -59,9 +61,10 @@ impl Services {
         project: &str,
         body: &DeployRequest,
     ) -> Result<(Wish, Vec<Needed>), DeployError> {
-        let mut wish = Wish::read(project, body)?;
+        let mut wish = self.read_wish(project, body).await?;
+        let known = std::mem::take(&mut wish.source.images);
         let compose = &mut wish.compose;
-        let inputs = body.build.clone().unwrap_or_else(|| {
+        let inputs = wish.source.request.build.clone().unwrap_or_else(|| {
             let mut inputs = BuildInputs::default();
             inputs.never = true;
             inputs
@@ -90,14 +93,18 @@ impl Services {
                     Recipe { platform: platform.clone().or(recipe.platform.clone()), ..recipe.clone() };
                 let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
                 let fingerprint = hex::encode(self.sealer.fingerprint("build", &text));
-                let task = self.reusable(project, &fingerprint, &recipe, &inputs).await?;
-                if !is_required && task.as_ref().and_then(Task::image).is_none() {
+                let kept = self.existing(known.get(&fingerprint).cloned()).await?;
+                let task = match kept {
+                    Some(_) => None,
+                    None => self.reusable(project, &fingerprint, &recipe, &inputs).await?,
+                };
+                if !is_required && kept.is_none() && task.as_ref().and_then(Task::image).is_none() {
                     continue;
                 }
                 let index = all.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
                     let repository = repository(registry, project, &service.name);
                     let (service, build) = (service.name.clone(), build.clone());
-                    all.push(Needed { service, fingerprint, repository, recipe, build, task });
+                    all.push(Needed { service, fingerprint, repository, recipe, build, task, kept });
                     all.len() - 1
                 });
                 built.insert(platform, all[index].reference()?);
@@ -112,6 +119,8 @@ impl Services {
                 use_built(container, built);
             }
         }
+        wish.source.images =
+            all.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
         Ok((wish, all))
     }
 
@@ -144,7 +153,13 @@ impl Services {
             builds.iter().find(|it| reuse && !it.cancelling && (it.outcome.is_none() || it.has_succeeded()))
         };
         let Some(task) = named.or_else(latest) else { return Ok(None) };
-        let image = task.image().unwrap_or_default();
+        let exists = task.image().is_none() || self.existing(task.image()).await?.is_some();
+        Ok(exists.then(|| task.clone()))
+    }
+
+    /// The image, unless it was deleted from the built-in registry.
+    async fn existing(&self, image: Option<String>) -> Result<Option<String>, DeployError> {
+        let Some(image) = image else { return Ok(None) };
         let own = image.strip_prefix(BUILT_IN_REGISTRY).and_then(|it| it.strip_prefix('/')?.split_once('@'));
         let exists = match own {
             // This also keeps it from garbage collection until it is deployed.
@@ -153,7 +168,7 @@ impl Services {
             }
             None => true,
         };
-        Ok(exists.then(|| task.clone()))
+        Ok(exists.then_some(image))
     }
 }
 

@@ -8,6 +8,7 @@ mod credentials;
 mod deletions;
 mod domains;
 mod host_access;
+mod lifecycle;
 mod namespaces;
 mod outline;
 mod plan;
@@ -15,6 +16,7 @@ mod ports;
 mod rollback;
 mod room;
 mod size;
+mod source;
 mod storage;
 mod warnings;
 
@@ -29,6 +31,7 @@ use model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectWorld, R
 use model::service::{MountSource, ServiceSpec, bind};
 use scheduler::hash::container_hash;
 use server_base::clock;
+use store::hosting::project_sources::NewSource;
 use store::{AuditEntry, Expected, NewDeployment, StoreError};
 
 use super::Services;
@@ -65,7 +68,9 @@ pub(crate) struct Wish {
     pub(crate) compose: compose::Project,
     pub(crate) contents: Vec<Given>,
     pub(crate) stored: Vec<(String, String)>,
-    pub(crate) source: String,
+    pub(crate) source: source::Source,
+    /// Warnings about its variables.
+    warnings: Vec<String>,
     pub(crate) message: String,
     pub(crate) force: bool,
     /// Why it needs host access that the request does not allow.
@@ -85,7 +90,7 @@ pub(crate) struct Given {
 
 impl Wish {
     /// Reads the request for a project.
-    pub(crate) fn read(project: &str, body: &api::uploads::DeployRequest) -> Result<Self, DeployError> {
+    fn read(project: &str, body: &api::uploads::DeployRequest) -> Result<Self, DeployError> {
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         if files.is_empty() {
@@ -134,12 +139,12 @@ impl Wish {
         if let Some(large) = contents.iter().find(|it| it.bytes.len() > MAX_FILE) {
             return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", large.name)));
         }
-        let source = body.files.iter().map(|file| file.text.as_str()).collect::<Vec<_>>().join("\n---\n");
         Ok(Self {
             compose,
             contents,
             stored,
-            source,
+            source: source::Source::default(),
+            warnings: Vec::new(),
             message: body.message.clone(),
             force: body.force,
             adopt: body.adopt.clone(),
@@ -190,7 +195,9 @@ impl Services {
             files.insert((given.kind, given.name.clone()), id);
         }
         add_stored(wish, &known, &mut files)?;
-        Ok(self.warn_about_credentials(self.outline(rows, project, wish, &files).await?).await?)
+        let mut outline = self.outline(rows, project, wish, &files).await?;
+        outline.warnings.extend_from_slice(&wish.warnings);
+        Ok(self.warn_about_credentials(outline).await?)
     }
 
     /// Begins a deployment; `None` when there is nothing to do.
@@ -220,11 +227,12 @@ impl Services {
         } else {
             self.kept(project, wish, author, entry).await?
         };
+        let source = wish.source.to_store()?;
         if outline.is_nothing() {
+            self.keep_unchanged(&outline.project.id, source, entry).await?;
             return Ok((outline, None));
         }
-        let deployment =
-            self.begin(&outline, Some(wish.source.clone()), author, &wish.message, entry).await?;
+        let deployment = self.begin(&outline, Some(source), author, &wish.message, entry).await?;
         Ok((outline, Some(deployment)))
     }
 
@@ -258,7 +266,7 @@ impl Services {
     pub(crate) async fn begin(
         &self,
         outline: &Outline,
-        source: Option<String>,
+        source: Option<NewSource>,
         author: &str,
         message: &str,
         entry: &AuditEntry,

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod project_files;
+mod project_source;
 mod projects;
 mod registry_grants;
 pub(crate) mod service_json;
@@ -33,6 +34,11 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(services::releases))
         .routes(routes!(services::roll_back))
         .routes(routes!(services::scale))
+        .routes(routes!(services::restart))
+        .routes(routes!(services::stop))
+        .routes(routes!(services::start))
+        .routes(routes!(project_source::show))
+        .routes(routes!(project_source::variables, project_source::change_variables))
         .routes(routes!(service_logs::show))
         .routes(routes!(project_files::list))
         .routes(routes!(project_files::set, project_files::remove))

@@ -188,6 +188,12 @@ pub(crate) enum ProjectsVerb {
     List(ProjectsList),
     /// Show a project's services, volumes and running deployment
     Show(ProjectsShow),
+    /// Write the Compose files and variables of a deployment to a directory
+    Export(ProjectsExport),
+    /// List or change a project's variables, which override those sent with the Compose files
+    Variables(ProjectsVariables),
+    /// Deploy a project again from its stored files, optionally with other variables
+    Redeploy(ProjectsRedeploy),
     /// Remove a project and stop its services; volumes are kept unless --volumes is set
     Rm(ProjectsRm),
 }
@@ -210,6 +216,81 @@ pub(crate) struct ProjectsShow {
     /// Project name
     #[arg(add = names(Noun::Project))]
     pub(crate) project: String,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster projects export`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ProjectsExport {
+    /// Project name
+    #[arg(add = names(Noun::Project))]
+    pub(crate) project: String,
+    /// New or empty directory to write to [default: print the Compose files, or everything with --output json]
+    pub(crate) directory: Option<PathBuf>,
+    /// Deployment to export [default: the latest that was not rolled back]
+    #[arg(long, value_name = "NUMBER", add = names(Noun::Deployment))]
+    pub(crate) deployment: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// Changes to project variables.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct VariableArgs {
+    /// Set a project variable; without a value, take it from this shell's environment (repeatable)
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    pub(crate) set: Vec<String>,
+    /// Remove a project variable (repeatable)
+    #[arg(long, value_name = "NAME")]
+    pub(crate) unset: Vec<String>,
+}
+
+/// `muster projects variables`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ProjectsVariables {
+    /// Project name; variables can be set before it is deployed
+    #[arg(add = names(Noun::Project))]
+    pub(crate) project: String,
+    #[command(flatten)]
+    pub(crate) changes: VariableArgs,
+    /// Include the values in the list
+    #[arg(long, conflicts_with_all = ["set", "unset"])]
+    pub(crate) show_values: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster projects redeploy`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ProjectsRedeploy {
+    /// Project name
+    #[arg(add = names(Noun::Project))]
+    pub(crate) project: String,
+    #[command(flatten)]
+    pub(crate) changes: VariableArgs,
+    /// Deployment whose files to use [default: the latest that was not rolled back]
+    #[arg(long, value_name = "NUMBER", add = names(Noun::Deployment))]
+    pub(crate) deployment: Option<String>,
+    /// Recreate replicas even if they are unchanged
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Allow host access that the services do not have yet (audited)
+    #[arg(long)]
+    pub(crate) allow_host_access: bool,
+    /// Message to record in the history
+    #[arg(long, short, value_name = "TEXT")]
+    pub(crate) message: Option<String>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) attending: Attending,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -30,6 +30,12 @@ pub(crate) enum ServicesVerb {
     Scale(ServicesScale),
     /// Roll back to an earlier release
     Rollback(ServicesRollback),
+    /// Replace a service's replicas with new ones of the same release
+    Restart(ServicesRm),
+    /// Stop a service and keep its volumes, until it is started or the project is next deployed
+    Stop(ServicesRm),
+    /// Start a stopped service with as many replicas as it last had
+    Start(ServicesRm),
     /// Remove a service and keep its volumes
     Rm(ServicesRm),
 }
@@ -109,7 +115,7 @@ pub(crate) struct ServicesRollback {
     pub(crate) connection: Connection,
 }
 
-/// `muster services rm`.
+/// `muster services restart`, `stop`, `start` and `rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRm {
     /// Service name

@@ -103,6 +103,16 @@ impl Sealer {
     }
 }
 
+impl store::hosting::sealed::Cipher for Sealer {
+    fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret> {
+        Self::seal(self, name, text).ok()
+    }
+
+    fn open(&self, name: &str, sealed: &SealedSecret) -> Option<Vec<u8>> {
+        Self::open(self, name, sealed).ok().map(|it| it.to_vec())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,8 @@ use model::hosting::{
 use serde_json::json as value;
 
 use super::json;
+use super::project_sources::{self, NewSource};
+use super::sealed::Vault;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::store::Store;
@@ -21,8 +23,8 @@ use crate::writer::{Db, Durability};
 pub struct NewDeployment {
     /// The project as it is to be; made when it is not there yet.
     pub project: Project,
-    /// The text that it comes from; `None`: as it was.
-    pub source: Option<String>,
+    /// What it was deployed from; `None` for a deployment without files.
+    pub source: Option<NewSource>,
     /// The version of the project that all this was worked out from.
     pub expected: Expected,
     /// Services that are new.
@@ -48,7 +50,8 @@ impl Store {
         new: NewDeployment,
         entry: AuditEntry,
     ) -> Result<Deployment, StoreError> {
-        self.write(Durability::Durable, 4, move |db| begin(db, &new, &entry)).await
+        let vault = self.vault();
+        self.write(Durability::Durable, 4, move |db| begin(db, &vault, &new, &entry)).await
     }
 
     /// Ends the deployment of a project that is under way, so that the services go back. Durable, with `entry` about it.
@@ -91,7 +94,12 @@ impl Store {
     }
 }
 
-fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Deployment, StoreError> {
+fn begin(
+    db: &mut Db<'_>,
+    vault: &Vault,
+    new: &NewDeployment,
+    entry: &AuditEntry,
+) -> Result<Deployment, StoreError> {
     put_project(db, new)?;
     new.writes
         .iter()
@@ -107,7 +115,7 @@ fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Dep
         }
     }
     for release in &new.releases {
-        insert_release(db, release)?;
+        insert_release(db, vault, release)?;
     }
     db.conn.execute(
         "UPDATE deployment SET state = ?2, finished_at = ?3
@@ -132,6 +140,9 @@ fn begin(db: &mut Db<'_>, new: &NewDeployment, entry: &AuditEntry) -> Result<Dep
         )?;
     for (place, item) in new.items.iter().enumerate() {
         insert_item(db, id, place, item)?;
+    }
+    if let Some(source) = &new.source {
+        project_sources::put(db, vault, &new.project.id, Some(DeploymentId(id)), source, entry)?;
     }
     super::ingress::claim(
         db.conn,
@@ -167,41 +178,44 @@ fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
     db.conn
         .prepare_cached(
             "INSERT INTO project (id, name, networks, volumes, source, created_at, version)
-             VALUES (?1, ?2, ?3, ?4, coalesce(?5, ''), ?6, ?7)
+             VALUES (?1, ?2, ?3, ?4, '', ?5, ?6)
              ON CONFLICT (id) DO UPDATE SET networks = excluded.networks, volumes = excluded.volumes,
-             source = coalesce(?5, project.source), version = excluded.version",
+             version = excluded.version",
         )?
         .execute((
             project.id.as_str(),
             &project.name,
             json::text(&project.networks, "network")?,
             json::text(&project.volumes, "volume")?,
-            &new.source,
             project.created_at.0,
             signed(version + 1),
         ))?;
     Ok(())
 }
 
-fn insert_release(db: &Db<'_>, release: &Release) -> Result<(), StoreError> {
+fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), StoreError> {
     let files: Vec<(&str, &str, &str)> =
         release.files.iter().map(|((kind, name), id)| (kind.as_str(), name.as_str(), id.as_str())).collect();
     let number = next_number(db, &release.service_id)?;
+    let mut spec = release.spec.clone();
+    let (key_id, ciphertext) = vault.seal_release(&release.id, &mut spec)?;
     db.conn
         .prepare_cached(
             "INSERT INTO service_release (id, service_id, number, spec, files, container_hash, author, message,
-             created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
+             created_at, key_id, ciphertext) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
         )?
         .execute((
             release.id.as_str(),
             release.service_id.as_str(),
             number,
-            release.spec.to_json().map_err(|_| StoreError::Corrupt("release"))?,
+            spec.to_json().map_err(|_| StoreError::Corrupt("release"))?,
             json::text(&files, "file")?,
             &release.container_hash,
             &release.author,
             &release.message,
             release.created_at.0,
+            key_id,
+            ciphertext,
         ))?;
     let sql = "INSERT INTO release_blob (release_id, sha256) VALUES ($1, $2) ON CONFLICT DO NOTHING";
     for chunk in release.spec.container.uploads.values().flat_map(|it| &it.chunks) {

@@ -82,9 +82,10 @@ impl Store {
 
     /// All that the state of a host follows from.
     pub async fn host_rows(&self, id: HostId) -> Result<Option<HostRows>, StoreError> {
+        let vault = self.vault();
         self.read_snapshot(move |reader| {
             let Some(host) = hosts::by_id(&reader.conn, &id)? else { return Ok(None) };
-            let projects = projects::on_host(&reader.conn, &id)?;
+            let projects = projects::on_host(&reader.conn, &id, &vault)?;
             Ok(Some(HostRows { host, projects, registries: files::registries(&reader.conn)? }))
         })
         .await

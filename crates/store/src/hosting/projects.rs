@@ -10,6 +10,7 @@ use model::hosting::{
 use model::service::{NetworkSpec, ServiceSpec, Shared};
 
 use super::json;
+use super::sealed::Vault;
 use crate::error::StoreError;
 use crate::sql::{Connection, Row};
 use crate::store::Store;
@@ -27,22 +28,14 @@ impl Store {
 
     /// The project of a name or identifier with all that belongs to it.
     pub async fn project(&self, key: impl Into<String>) -> Result<Option<ProjectWorld>, StoreError> {
-        let key = key.into();
-        self.read_snapshot(move |reader| rows_of(&reader.conn, &key)).await
-    }
-
-    /// The text that a project was deployed from last.
-    pub async fn project_source(&self, id: ProjectId) -> Result<Option<String>, StoreError> {
-        self.read_snapshot(move |reader| {
-            let sql = "SELECT source FROM project WHERE id = ?1";
-            json::first(&mut reader.conn.prepare_cached(sql)?, [id.as_str()], |row| Ok(row.get(0)?))
-        })
-        .await
+        let (key, vault) = (key.into(), self.vault());
+        self.read_snapshot(move |reader| world(&reader.conn, &key, Some(&vault))).await
     }
 
     /// Projects that have something on a host.
     pub async fn projects_on(&self, host: HostId) -> Result<Vec<ProjectWorld>, StoreError> {
-        self.read_snapshot(move |reader| on_host(&reader.conn, &host)).await
+        let vault = self.vault();
+        self.read_snapshot(move |reader| on_host(&reader.conn, &host, &vault)).await
     }
 
     /// Projects with a deployment that is not over, or with replicas that are not where they should be: what a server
@@ -57,12 +50,15 @@ impl Store {
 
     /// The releases of a service, newest first.
     pub async fn releases(&self, service: ServiceId, limit: u32) -> Result<Vec<Release>, StoreError> {
+        let vault = self.vault();
         self.read_snapshot(move |reader| {
             let sql = format!(
                 "SELECT {RELEASE} FROM service_release WHERE service_id = ?1 ORDER BY number DESC LIMIT ?2"
             );
             let mut found =
-                json::rows(&mut reader.conn.prepare_cached(&sql)?, (service.as_str(), limit), release)?;
+                json::rows(&mut reader.conn.prepare_cached(&sql)?, (service.as_str(), limit), |row| {
+                    release(row, Some(&vault))
+                })?;
             if found.iter().any(|it| it.spec.shared.is_unknown()) {
                 let sql = "SELECT project_id FROM service WHERE id = ?1";
                 let row = |row: &Row<'_>| Ok(row.get::<_, String>(0)?);
@@ -140,24 +136,34 @@ impl Store {
     }
 }
 
-const RELEASE: &str = "id, service_id, number, spec, files, container_hash, author, message, created_at";
+const RELEASE: &str =
+    "id, service_id, number, spec, files, container_hash, author, message, created_at, key_id, ciphertext";
 const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at";
 const REPLICA: &str =
     "id, service_id, release_id, host_id, number, phase, phase_since, addresses, created_at, report,
     reported_since";
 
-pub(super) fn on_host(conn: &Connection, host: &HostId) -> Result<Vec<ProjectWorld>, StoreError> {
+pub(super) fn on_host(
+    conn: &Connection,
+    host: &HostId,
+    vault: &Vault,
+) -> Result<Vec<ProjectWorld>, StoreError> {
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
                UNION SELECT project_id FROM network_place WHERE host_id = ?1
                UNION SELECT project_id FROM volume_place WHERE host_id = ?1
                UNION SELECT project_id FROM adoption WHERE host_id = ?1";
     let ids: Vec<String> =
         json::rows(&mut conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get(0)?))?;
-    let rows = ids.iter().map(|id| rows_of(conn, id));
+    let rows = ids.iter().map(|id| world(conn, id, Some(vault)));
     Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
 }
 
+/// A project whose releases lack their sealed parts: environment, commands, labels, health check and jobs.
 pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorld>, StoreError> {
+    world(conn, key, None)
+}
+
+fn world(conn: &Connection, key: &str, vault: Option<&Vault>) -> Result<Option<ProjectWorld>, StoreError> {
     let sql =
         "SELECT id, name, networks, volumes, created_at, version FROM project WHERE id = ?1 OR name = ?1";
     let Some(project) = json::first(&mut conn.prepare_cached(sql)?, [key], project)? else { return Ok(None) };
@@ -193,7 +199,7 @@ pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorl
     let mut statement = conn.prepare_cached(&sql)?;
     let mut releases = BTreeMap::new();
     for id in wanted {
-        if let Some(mut release) = json::first(&mut statement, [id.as_str()], release)? {
+        if let Some(mut release) = json::first(&mut statement, [id.as_str()], |row| release(row, vault))? {
             recall(&mut release, &project, &networks, &volumes);
             releases.insert(id.clone(), release);
         }
@@ -271,17 +277,21 @@ pub(super) fn spec(row: &Row<'_>, column: usize) -> Result<ServiceSpec, StoreErr
     ServiceSpec::from_json(&text).map_err(|_| StoreError::Corrupt("release"))
 }
 
-pub(super) fn release(row: &Row<'_>) -> Result<Release, StoreError> {
+fn release(row: &Row<'_>, vault: Option<&Vault>) -> Result<Release, StoreError> {
     let files: Vec<(String, String, FileId)> = json::read(row, 4, "file")?;
     let mut named = BTreeMap::new();
     for (kind, name, id) in files {
         named.insert((FileKind::of(&kind).ok_or(StoreError::Corrupt("file"))?, name), id);
     }
+    let (id, mut spec) = (json::parsed(row, 0, "release id")?, spec(row, 3)?);
+    if let Some(vault) = vault {
+        vault.open_release(&id, &mut spec, row, 9)?;
+    }
     Ok(Release {
-        id: json::parsed(row, 0, "release id")?,
+        id,
         service_id: json::parsed(row, 1, "service id")?,
         number: row.get(2)?,
-        spec: spec(row, 3)?,
+        spec,
         files: named,
         container_hash: row.get(5)?,
         author: row.get(6)?,

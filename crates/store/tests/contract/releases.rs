@@ -9,7 +9,8 @@ use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Project, Proj
 use model::service::{
     Attachment, ContainerSpec, FORMAT, NetworkSpec, Order, Placement, Scale, ServiceSpec, Shared, Update,
 };
-use store::{Expected, NewDeployment, ProjectWrite, Retention, Store, StoreError};
+use store::hosting::sealed::Cipher;
+use store::{Expected, NewDeployment, ProjectWrite, Retention, SealedSecret, Store, StoreError};
 
 use crate::world::{entry, open};
 
@@ -162,4 +163,35 @@ async fn retention_spares_the_releases_and_deployments_that_run_were_used_lately
     assert!(store.good_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
     let deleted = deploy(store, 201, 1, Done).await;
     assert!(matches!(deleted, Err(StoreError::Changed(_))), "{deleted:?}");
+}
+
+/// Reverses the text, and uses its name as the key ID.
+struct Reversing;
+
+impl Cipher for Reversing {
+    fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret> {
+        Some(SealedSecret { key_id: name.to_owned(), ciphertext: text.iter().rev().copied().collect() })
+    }
+
+    fn open(&self, name: &str, sealed: &SealedSecret) -> Option<Vec<u8>> {
+        (sealed.key_id == name).then(|| sealed.ciphertext.iter().rev().copied().collect())
+    }
+}
+
+#[tokio::test]
+async fn sealing_plain_releases_keeps_their_specifications_and_hashes() {
+    let world = open().await;
+    let store = &world.store;
+    let mut release = old_release(&web(), 1);
+    release.spec.container.env.insert("PASSWORD".to_owned(), "hunter2".to_owned());
+    release.spec.container.command = Some(vec!["--password=hunter2".to_owned()]);
+    begin(store, &web(), 0, false, release).await;
+    let plain = store.releases(web().id, 9).await.unwrap();
+    for _ in 0..2 {
+        store.seal_projects(Reversing).await.unwrap();
+        assert_eq!(store.releases(web().id, 9).await.unwrap(), plain);
+    }
+    // This rewrites the first release's plain part.
+    begin(store, &web(), 1, true, old_release(&web(), 2)).await;
+    assert_eq!(store.releases(web().id, 9).await.unwrap()[1], plain[0]);
 }

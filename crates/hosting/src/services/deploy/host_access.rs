@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use compose::Project;
-use model::service::{HostAccess, ServiceSpec};
+use model::hosting::ProjectWorld;
+use model::service::{HostAccess, MountSource, ServiceSpec};
 use serde_json::json;
 use store::AuditEntry;
 
@@ -34,6 +35,36 @@ pub(super) fn grant(project: &mut Project, allowed: bool, command: &str) -> Opti
          Then deploy with:\n  muster {command} --allow-host-access"
     );
     (!refused.is_empty()).then(|| format!("these services need host access:\n{}\n{fix}", refused.join("\n")))
+}
+
+/// Whether every service that was granted host access has at least that access in its current release.
+pub(super) fn is_held(world: &ProjectWorld, project: &Project) -> bool {
+    project.services.iter().filter(|it| it.spec.host_access).all(|service| {
+        let current = world.service(&service.name).and_then(|it| world.releases.get(it.current.as_ref()?));
+        current.is_some_and(|current| {
+            let held = grants(&current.spec);
+            current.spec.host_access && grants(&service.spec).iter().all(|it| held.contains(it))
+        })
+    })
+}
+
+/// Host access in enough detail that a wider one is a different one.
+fn grants(spec: &ServiceSpec) -> Vec<String> {
+    let container = &spec.container;
+    let mut all: Vec<_> = spec.needed_host_access().iter().map(ToString::to_string).collect();
+    if all.iter().any(|it| !it.starts_with("bind mount "))
+        || container.engine.joined_services().next().is_some()
+    {
+        all.push(json!([container.security, container.engine]).to_string());
+    }
+    for mount in container.mounts.iter().filter(|it| !it.read_only) {
+        if let MountSource::HostPath { .. } = &mount.source {
+            all.push(json!(mount.source).to_string());
+        }
+    }
+    let of_host = spec.shared.volumes.iter().filter(|it| it.engine_name.is_some() || !it.options.is_empty());
+    all.extend(of_host.map(|it| json!([it.engine_name, it.options]).to_string()));
+    all
 }
 
 /// Whether a service without host access would get it by joining another one's namespace.

@@ -1,12 +1,12 @@
 //! Deployments that need no files: back to an older release, to another number of replicas, and away.
 
 use model::hosting::{Deployment, DeploymentState, Project, ProjectWorld, Release, Replica, Service};
-use model::service::{MAX_REPLICAS, NetworkSpec, Scale, ServiceSpec};
+use model::service::{MAX_REPLICAS, NetworkSpec, Scale};
 use scheduler::storage::rollback_conflict;
 use server_base::clock;
 use store::{AuditEntry, Expected, ProjectWrite, StoreError};
 
-use super::outline::{compared, lacking};
+use super::outline::compared;
 use super::{Change, DeployError, Outline, Planned, Services, new_release};
 
 /// So often is a removal worked out anew when the project was changed in between.
@@ -78,14 +78,7 @@ impl Services {
         service: &str,
         count: u32,
     ) -> Result<Outline, DeployError> {
-        let (world, service) = self.find(project, service).await?;
-        let current = service.current.as_ref().and_then(|id| world.releases.get(id));
-        let Some(current) = current else {
-            return Err(DeployError::Unknown(format!(
-                "{project}/{} has no running release yet",
-                service.name
-            )));
-        };
+        let (world, service, current) = self.with_current(project, service).await?;
         if count > MAX_REPLICAS {
             return Err(DeployError::Input(format!("a service can have at most {MAX_REPLICAS} replicas")));
         }
@@ -111,12 +104,7 @@ impl Services {
             Scale::Singleton if count == 1 => Scale::Singleton,
             Scale::Singleton | Scale::Replicas { .. } => Scale::Replicas { count },
         };
-        let spec = ServiceSpec { scale, ..current.spec.clone() };
-        let mut release = new_release(&service.id, spec, current.files.clone(), clock::now())?;
-        release.container_hash.clone_from(&current.container_hash);
-        let change = lacking(&world, &service, &release, compared(current, &release, false));
-        let planned = planned(&world, &service, Some(release), true, change);
-        self.outlined(world, vec![planned]).await
+        self.rescaled(world, &service, &current, scale).await
     }
 
     /// What removing a service would do, or all services of a project.
@@ -211,7 +199,11 @@ impl Services {
         Ok((world, found))
     }
 
-    async fn outlined(&self, world: ProjectWorld, planned: Vec<Planned>) -> Result<Outline, DeployError> {
+    pub(super) async fn outlined(
+        &self,
+        world: ProjectWorld,
+        planned: Vec<Planned>,
+    ) -> Result<Outline, DeployError> {
         let project: Project = world.project.clone();
         let mut outline = Outline::new(project, planned);
         if let Some(deployment) = &world.deployment {
@@ -255,7 +247,7 @@ fn no_service(project: &str, service: &str) -> DeployError {
     DeployError::Unknown(format!("there is no service {project}/{service}"))
 }
 
-fn planned(
+pub(super) fn planned(
     world: &ProjectWorld,
     service: &Service,
     release: Option<Release>,

@@ -138,6 +138,63 @@ pub(super) async fn scale(
     begun(&context, begun_now).await
 }
 
+/// Replaces the replicas of a service with new ones of the same release. Requires the operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/restart", operation_id = "restart_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = api::services::Deployment)))]
+pub(super) async fn restart(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let outline = context.services.plan_restart(&project, &name).await?;
+    let entry = caller.entry("service.restart", format!("service/{project}/{name}"));
+    let message = format!("restart {name}");
+    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+}
+
+/// Stops a service and keeps its volumes. The next deployment of the project starts it again. Requires the
+/// operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/stop", operation_id = "stop_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = api::services::Deployment),
+        (status = NO_CONTENT, description = "The service is already stopped.")))]
+pub(super) async fn stop(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let outline = context.services.plan_stop(&project, &name).await?;
+    let entry = caller.entry("service.stop", format!("service/{project}/{name}"));
+    let message = format!("stop {name}");
+    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+}
+
+/// Starts a stopped service with as many replicas as it last had. Requires the operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/start", operation_id = "start_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = api::services::Deployment),
+        (status = NO_CONTENT, description = "The service is not stopped.")))]
+pub(super) async fn start(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let outline = context.services.plan_start(&project, &name).await?;
+    let entry = caller.entry("service.start", format!("service/{project}/{name}"));
+    let message = format!("start {name}");
+    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+}
+
 /// Removes a service and keeps its volumes. Requires the operator role.
 #[utoipa::path(delete, path = "/services/{project}/{service}", operation_id = "remove_service", tag = "services",
     params(("project" = String, Path, description = "The project's name."),

@@ -7,7 +7,7 @@ use model::service::bind;
 
 use super::sources::{self, Sources, wrong};
 use super::{build_context, builds, deployments, limit, timeout, uploads};
-use crate::cli::{AdoptArgs, ComposeArgs, DeployArgs, DiffArgs, Format, Global};
+use crate::cli::{AdoptArgs, Attending, ComposeArgs, Consent, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
 use crate::context::client;
@@ -34,42 +34,54 @@ pub(crate) fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
-    let format = args.output.format;
-    let (mut limit, timeout) = (limit(&args.attending)?, timeout(&args.attending)?);
+    timeout(&args.attending)?;
     let client = client(&args.connection, global)?;
     let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
-    let plan = planned(&client, &project, &deploy).await?;
+    carry_out(&client, &project, (deploy, blobs), args.consent, &args.attending, args.output.format).await
+}
+
+/// Plans a request, asks for consent, uploads and builds what it needs, and follows its deployment.
+pub(super) async fn carry_out(
+    client: &Client,
+    project: &str,
+    (mut deploy, blobs): (DeployRequest, uploads::Blobs),
+    consent: Consent,
+    attending: &Attending,
+    format: Format,
+) -> Result<(), Failure> {
+    let (mut limit, timeout) = (limit(attending)?, timeout(attending)?);
+    let plan = planned(client, project, &deploy).await?;
     if !plan.refusals.is_empty() {
-        if args.consent.dry_run {
+        if consent.dry_run {
             show(format, &plan)?;
         }
         return Err(refused(&plan));
     }
-    if plan.services.iter().all(|service| service.change == "unchanged") && !args.consent.dry_run {
-        require_working(&client, &project).await?;
+    if plan.services.iter().all(|service| service.change == "unchanged") && !consent.dry_run {
+        require_working(client, project).await?;
     }
-    if !agree_as(args.consent, format, &plan, &text(&plan))? {
+    if !agree_as(consent, format, &plan, &text(&plan))? {
         return Ok(());
     }
-    if args.consent.yes {
+    if consent.yes {
         plan.destructive.iter().for_each(|line| output::note(&format!("! {}", safe(line))));
     }
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if !is_unchanged {
-        uploads::send(&client, blobs).await?;
+        uploads::send(client, blobs).await?;
     }
-    if deploy.build.is_some() && !is_unchanged {
+    if (deploy.build.is_some() || deploy.redeploy.is_some()) && !is_unchanged {
         let began = std::time::Instant::now();
-        builds::build_images(&client, &project, &mut deploy, timeout).await?;
+        builds::build_images(client, project, &mut deploy, timeout).await?;
         limit = limit.map(|limit| timeout.map_or(limit, |it| it.saturating_sub(began.elapsed())));
     }
     if deploy.adopt.is_some() {
-        output::note(&format!("After the adoption, deploy with: muster deploy --project {}", safe(&project)));
+        output::note(&format!("After the adoption, deploy with: muster deploy --project {}", safe(project)));
     }
-    let begun = client.deploy_request(&project, &deploy).await.map_err(of_files)?;
-    let nothing = format!("project/{} is up to date: nothing to do", safe(&project));
-    deployments::finish(&client, format, begun, &nothing, limit).await
+    let begun = client.deploy_request(project, &deploy).await.map_err(of_files)?;
+    let nothing = format!("project/{} is up to date: nothing to do", safe(project));
+    deployments::finish(client, format, begun, &nothing, limit).await
 }
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {

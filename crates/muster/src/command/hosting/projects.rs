@@ -1,5 +1,7 @@
 //! `muster projects`: look at them, and take one away as a whole.
 
+mod source;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -26,6 +28,9 @@ pub(crate) fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failur
     match args.verb {
         ProjectsVerb::List(args) => runtime.block_on(list(&args, global)),
         ProjectsVerb::Show(args) => runtime.block_on(show(&args, global)),
+        ProjectsVerb::Export(args) => runtime.block_on(source::export(&args, global)),
+        ProjectsVerb::Variables(args) => runtime.block_on(source::variables(&args, global)),
+        ProjectsVerb::Redeploy(args) => runtime.block_on(source::redeploy(args, global)),
         ProjectsVerb::Rm(args) => runtime.block_on(rm(&args, global)),
     }
 }

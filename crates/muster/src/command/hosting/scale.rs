@@ -1,6 +1,7 @@
-//! `muster services scale|rollback|rm`: deployments that need no files.
+//! `muster services scale|rollback|restart|stop|start|rm`: deployments that need no files.
 
-use api::services::{Release, Rollback, Scale, Service};
+use api::services::{Deployment, Release, Rollback, Scale, Service};
+use api::{Client, ClientError};
 
 use super::services::full_name;
 use super::{counted, deployments, limit, parts};
@@ -119,22 +120,57 @@ fn told(release: &Release) -> String {
     format!("release {} ({image}, {replicas}, {})", release.number, release.created_at)
 }
 
+pub(super) async fn restart(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
+    let plan = |name, replicas| {
+        format!("Restart {name}: its {replicas} will be replaced one at a time; its volumes are kept.")
+    };
+    act(args, global, plan, Client::restart_service, "no replicas are running").await
+}
+
+pub(super) async fn stop(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
+    let plan = |name, replicas| {
+        format!(
+            "Stop {name}: its {replicas} will be removed; its volumes are kept. The next deployment of the \
+             project starts it again."
+        )
+    };
+    act(args, global, plan, Client::stop_service, &format!("{} is already stopped", args.service)).await
+}
+
+pub(super) async fn start(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
+    let plan = |name, _| format!("Start {name} with as many replicas as it last had.");
+    let nothing =
+        format!("{0} is not stopped; to replace its replicas: muster services restart {0}", args.service);
+    act(args, global, plan, Client::start_service, &nothing).await
+}
+
 pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
+    let plan = |name, replicas| {
+        format!(
+            "Remove {name}: its {replicas} will stop; its volumes are kept. The next deployment recreates it if it \
+             is still in the Compose files."
+        )
+    };
+    act(args, global, plan, Client::remove_service, "no replicas are running").await
+}
+
+/// Confirms an action on one service and follows its deployment. `plan` gets the service's name and replica count.
+async fn act(
+    args: &ServicesRm,
+    global: &Global,
+    plan: impl FnOnce(String, String) -> String,
+    begin: impl AsyncFnOnce(&Client, &str, &str) -> Result<Option<Deployment>, ClientError>,
+    nothing: &str,
+) -> Result<(), Failure> {
     let limit = limit(&args.attending)?;
     let (project, name) = parts(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;
-    let plan = format!(
-        "Remove {}: its {} will stop; its volumes are kept. The next deployment recreates it if it is \
-         still in the Compose files.",
-        full_name(&service),
-        replicas(service.wanted)
-    );
-    if !agree(args.consent, &plan)? {
+    if !agree(args.consent, &plan(full_name(&service), replicas(service.wanted)))? {
         return Ok(());
     }
-    let begun = client.remove_service(project, name).await?;
-    deployments::finish(&client, args.output.format, begun, "no replicas are running", limit).await
+    let begun = begin(&client, project, name).await?;
+    deployments::finish(&client, args.output.format, begun, nothing, limit).await
 }
 
 #[cfg(test)]

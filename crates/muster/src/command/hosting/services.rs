@@ -23,6 +23,9 @@ pub(crate) fn services(args: ServicesArgs, global: &Global) -> Result<(), Failur
         ServicesVerb::Placement(args) => runtime.block_on(super::availability::placement(&args, global)),
         ServicesVerb::Scale(args) => runtime.block_on(scale::scale(&args, global)),
         ServicesVerb::Rollback(args) => runtime.block_on(scale::rollback(args, global)),
+        ServicesVerb::Restart(args) => runtime.block_on(scale::restart(&args, global)),
+        ServicesVerb::Stop(args) => runtime.block_on(scale::stop(&args, global)),
+        ServicesVerb::Start(args) => runtime.block_on(scale::start(&args, global)),
         ServicesVerb::Rm(args) => runtime.block_on(scale::rm(&args, global)),
     }
 }

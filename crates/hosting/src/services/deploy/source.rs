@@ -1,0 +1,265 @@
+//! The source of a deployment: the request that started it, stored so that it can be exported and deployed again.
+//! Project variables are kept apart from the request's own, which they override.
+
+use std::collections::BTreeMap;
+
+use api::services::TextFile;
+use api::services::source::{ProjectSource, Redeploy};
+use api::uploads::DeployRequest;
+use compose::SecretSource;
+use model::hosting::DeploymentId;
+use serde::{Deserialize, Serialize};
+use store::StoreError;
+use store::hosting::project_sources::{NewSource, StoredSource, VariableChanges};
+
+use super::{DeployError, Services, Wish, host_access};
+
+/// The most variables of a project.
+const MAX_VARIABLES: usize = 1000;
+/// The most bytes of their names and values together.
+const MAX_VARIABLE_BYTES: usize = 1 << 20;
+
+/// The stored document.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Source {
+    pub(crate) request: DeployRequest,
+    /// The project's variables at the time.
+    project_variables: BTreeMap<String, String>,
+    /// Variables that hold the content of a secret.
+    secret_variables: Vec<String>,
+    /// Built images by the fingerprint of their inputs. They outlast the records of their builds.
+    pub(crate) images: BTreeMap<String, String>,
+    #[serde(skip)]
+    changes: VariableChanges,
+}
+
+impl Source {
+    /// The request with the project's variables in place.
+    pub(crate) fn effective(&self) -> DeployRequest {
+        let mut request = self.request.clone();
+        request.variables.extend(self.project_variables.clone());
+        request
+    }
+
+    /// Options that applied to one deployment only are left out.
+    pub(super) fn to_store(&self) -> Result<NewSource, StoreError> {
+        let mut stored = self.clone();
+        let request = &mut stored.request;
+        (request.message, request.force, request.adopt) = (String::new(), false, None);
+        (request.allow_host_access, request.keep_host_access) = (false, false);
+        let mut blobs = Vec::new();
+        if let Some(build) = &mut request.build {
+            (build.no_cache, build.pull, build.ids) = (false, false, Vec::new());
+            blobs.extend(build.services.values().flat_map(|it| it.contexts.values().flatten().cloned()));
+        }
+        let text = serde_json::to_string(&stored).map_err(|_| StoreError::Corrupt("source"))?;
+        Ok(NewSource { text, blobs, variables: self.changes.clone() })
+    }
+
+    fn parse(stored: &StoredSource) -> Result<Self, StoreError> {
+        if stored.complete {
+            return serde_json::from_str(&stored.text).map_err(|_| StoreError::Corrupt("source"));
+        }
+        let mut source = Self::default();
+        source.request.files.push(TextFile { name: "compose.yaml".to_owned(), text: stored.text.clone() });
+        Ok(source)
+    }
+
+    /// Applies what a redeployment's request says itself.
+    fn overlay(&mut self, body: &DeployRequest) {
+        let request = &mut self.request;
+        if !body.files.is_empty() {
+            request.files.clone_from(&body.files);
+        }
+        if !body.profiles.is_empty() {
+            request.profiles.clone_from(&body.profiles);
+        }
+        request.variables.extend(body.variables.clone());
+        request.env_files.extend(body.env_files.clone());
+        request.secret_files.extend(body.secret_files.clone());
+        request.config_files.extend(body.config_files.clone());
+        request.uploads.extend(body.uploads.clone());
+        request.upload_files.retain(|path, _| !body.uploads.contains_key(path));
+        request.upload_files.extend(body.upload_files.clone());
+        (request.message, request.force) = (body.message.clone(), body.force);
+        (request.allow_host_access, request.keep_host_access) = (body.allow_host_access, true);
+        if let Some((build, given)) = request.build.as_mut().zip(body.build.as_ref()) {
+            build.services.extend(given.services.clone());
+            (build.no_cache, build.pull, build.ids) = (given.no_cache, given.pull, given.ids.clone());
+            if given.no_cache || given.pull {
+                self.images.clear();
+            }
+        }
+    }
+
+    fn warnings(&self, is_redeploy: bool) -> Vec<String> {
+        let request = &self.request;
+        let overridden = request.variables.iter().filter(|(name, value)| {
+            !is_redeploy && self.project_variables.get(*name).is_some_and(|own| own != *value)
+        });
+        let texts = || request.files.iter().map(|it| &it.text).chain(request.env_files.values());
+        let unused = self
+            .changes
+            .iter()
+            .filter(|(name, value)| value.is_some() && !texts().any(|it| it.contains(*name)));
+        let overridden = overridden
+            .map(|(name, _)| format!("the project variable {name} overrides the value sent with the files"));
+        let unused = unused.map(|(name, _)| {
+            format!("the Compose files do not use the variable {name}; refer to it as ${{{name}}}")
+        });
+        overridden.chain(unused).collect()
+    }
+}
+
+impl Services {
+    /// Reads a request, with the stored source that it refers to and the project's variables.
+    pub(crate) async fn read_wish(&self, project: &str, body: &DeployRequest) -> Result<Wish, DeployError> {
+        let mut source = match &body.redeploy {
+            Some(redeploy) => self.redeployed(project, redeploy, body).await?,
+            None => Source { request: body.clone(), ..Source::default() },
+        };
+        source.project_variables = self.variables_after(project, &source.changes).await?;
+        let mut request = source.effective();
+        let keeps = request.keep_host_access && !request.allow_host_access;
+        let mut wish = Wish::read(project, &request)?;
+        if let Some(world) = if keeps { self.store.project(project).await? } else { None } {
+            request.allow_host_access = true;
+            let allowed = Wish::read(project, &request)?;
+            if host_access::is_held(&world, &allowed.compose) {
+                wish = allowed;
+            }
+        }
+        let builds = wish.compose.services.iter().filter_map(|it| it.build.as_ref());
+        let secrets = wish.compose.secrets.iter().map(|it| &it.source);
+        for secret in secrets.chain(builds.flat_map(|it| it.secrets.values())) {
+            if let SecretSource::Variable(name) = secret
+                && !source.secret_variables.contains(name)
+            {
+                source.secret_variables.push(name.clone());
+            }
+        }
+        wish.warnings = source.warnings(body.redeploy.is_some());
+        wish.source = source;
+        Ok(wish)
+    }
+
+    async fn redeployed(
+        &self,
+        project: &str,
+        redeploy: &Redeploy,
+        body: &DeployRequest,
+    ) -> Result<Source, DeployError> {
+        if body.adopt.is_some() {
+            return Err(DeployError::Input("adopt and redeploy cannot be combined".to_owned()));
+        }
+        let stored = self.stored_source(project, redeploy.deployment.as_deref()).await?;
+        if !stored.complete {
+            return Err(DeployError::Refused(vec![format!(
+                "{project} was deployed by a version that did not keep its variables and other files; run muster \
+                 deploy with its files once"
+            )]));
+        }
+        let mut source = Source::parse(&stored)?;
+        source.overlay(body);
+        source.changes.clone_from(&redeploy.variables);
+        Ok(source)
+    }
+
+    async fn stored_source(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<StoredSource, DeployError> {
+        let world = self.store.project(project).await?;
+        let id =
+            world.ok_or_else(|| DeployError::Unknown(format!("there is no project {project}")))?.project.id;
+        let Some(text) = deployment else {
+            let found = self.store.project_source(id, None).await?;
+            return found.ok_or_else(|| DeployError::Unknown(format!("{project} has not been deployed yet")));
+        };
+        let found = match text.parse() {
+            Ok(number) => self.store.deployment(DeploymentId(number)).await?,
+            Err(_) => None,
+        };
+        let deployment = found
+            .filter(|it| it.project_id == id)
+            .ok_or_else(|| DeployError::Unknown(format!("{project} has no deployment {text}")))?;
+        self.store.project_source(id, Some(deployment.id)).await?.ok_or_else(|| {
+            DeployError::Unknown(format!(
+                "the files of deployment {text} were not kept; omit it for the latest"
+            ))
+        })
+    }
+
+    /// The project's variables as they would be after some changes, which are checked.
+    pub(crate) async fn variables_after(
+        &self,
+        project: &str,
+        changes: &VariableChanges,
+    ) -> Result<BTreeMap<String, String>, DeployError> {
+        let stored = self.store.project_variables(project.to_owned()).await?;
+        let mut all: BTreeMap<_, _> = stored.into_iter().map(|it| (it.name, it.value)).collect();
+        for (name, value) in changes {
+            let is_name = name.starts_with(|it: char| !it.is_ascii_digit())
+                && name.len() <= 200
+                && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+            if !is_name {
+                return Err(DeployError::Input(format!(
+                    "invalid variable name {name:?}; use up to 200 letters, digits and underscores, with no digit first"
+                )));
+            }
+            match value {
+                Some(value) if value.contains('\0') => {
+                    return Err(DeployError::Input(format!("the value of {name} contains a NUL character")));
+                }
+                Some(value) => all.insert(name.clone(), value.clone()),
+                None => all.remove(name),
+            };
+        }
+        let bytes: usize = all.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if !changes.is_empty() && (all.len() > MAX_VARIABLES || bytes > MAX_VARIABLE_BYTES) {
+            let text = format!("a project can have at most {MAX_VARIABLES} variables, of 1 MiB in total");
+            return Err(DeployError::Input(text));
+        }
+        Ok(all)
+    }
+
+    /// A stored source, without the contents of secrets.
+    pub(crate) async fn export(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<ProjectSource, DeployError> {
+        let stored = self.stored_source(project, deployment).await?;
+        let source = Source::parse(&stored)?;
+        let mut request = source.effective();
+        let mut out = ProjectSource::default();
+        for name in &source.secret_variables {
+            out.omitted.extend(request.variables.remove(name).map(|_| format!("secret variable {name}")));
+        }
+        out.omitted.extend(request.secret_files.keys().map(|path| format!("secret file {path}")));
+        out.omitted.extend(request.uploads.keys().map(|path| format!("upload {path}")));
+        let built =
+            request.build.iter().flat_map(|it| &it.services).filter(|(_, it)| !it.contexts.is_empty());
+        out.omitted.extend(built.map(|(service, _)| format!("build context of {service}")));
+        (out.project, out.complete) = (project.to_owned(), stored.complete);
+        out.deployment = stored.deployment.map(|it| it.0.to_string());
+        (out.files, out.variables, out.profiles) = (request.files, request.variables, request.profiles);
+        (out.env_files, out.config_files) = (request.env_files, request.config_files);
+        Ok(out)
+    }
+
+    /// Stores the source of a deployment that has nothing to do, if it differs from the current one.
+    pub(super) async fn keep_unchanged(
+        &self,
+        project: &host_proto::id::ProjectId,
+        source: NewSource,
+        entry: &store::AuditEntry,
+    ) -> Result<(), StoreError> {
+        let current = self.store.project_source(project.clone(), None).await?;
+        if source.variables.is_empty() && current.is_some_and(|it| it.text == source.text) {
+            return Ok(());
+        }
+        self.store.put_project_source(project.clone(), source, entry.clone()).await
+    }
+}

@@ -1,0 +1,148 @@
+//! Releases keep the parts that variables end up in sealed, beside a specification without them that SQL can query.
+//! The store seals and opens through a [`Cipher`] and never has the key.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::{Arc, OnceLock};
+
+use host_proto::id::{ProjectId, ReleaseId};
+use model::service::{Health, JobSpec, ServiceSpec};
+use serde::{Deserialize, Serialize};
+
+use super::{json, project_sources, projects};
+use crate::error::StoreError;
+use crate::secrets::SealedSecret;
+use crate::sql::{Connection, Row};
+use crate::store::Store;
+use crate::writer::Durability;
+
+/// Seals and opens with the master key. The name is authenticated with the text.
+pub trait Cipher: Send + Sync {
+    /// `None` if encryption fails.
+    fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret>;
+    /// `None` for another key, another name or a damaged text.
+    fn open(&self, name: &str, sealed: &SealedSecret) -> Option<Vec<u8>>;
+}
+
+/// The store's cipher, once it has one.
+#[derive(Clone, Default)]
+pub(crate) struct Vault(Arc<OnceLock<Box<dyn Cipher>>>);
+
+impl Vault {
+    pub(super) fn seal(&self, name: &str, text: &str) -> Result<SealedSecret, StoreError> {
+        self.0
+            .get()
+            .and_then(|it| it.seal(name, text.as_bytes()))
+            .ok_or(StoreError::Missing("the master key"))
+    }
+
+    /// Opens the key ID at `column` and the ciphertext after it.
+    pub(super) fn open(&self, name: &str, row: &Row<'_>, column: usize) -> Result<String, StoreError> {
+        let sealed = SealedSecret { key_id: row.get(column)?, ciphertext: row.get(column + 1)? };
+        let bytes = self.0.get().and_then(|it| it.open(name, &sealed));
+        bytes.and_then(|it| String::from_utf8(it).ok()).ok_or(StoreError::Corrupt("encrypted project value"))
+    }
+
+    /// Takes the private parts out of a specification. Without a cipher they stay, until [`Store::seal_projects`].
+    pub(super) fn seal_release(
+        &self,
+        id: &ReleaseId,
+        spec: &mut ServiceSpec,
+    ) -> Result<(Option<String>, Option<Vec<u8>>), StoreError> {
+        if self.0.get().is_none() {
+            return Ok((None, None));
+        }
+        let container = &mut spec.container;
+        let private = Private {
+            env: take(&mut container.env),
+            entrypoint: container.entrypoint.take(),
+            command: container.command.take(),
+            labels: take(&mut container.labels),
+            health: container.health.take(),
+            jobs: take(&mut spec.jobs),
+        };
+        let sealed = self.seal(&format!("release/{id}"), &json::text(&private, "release")?)?;
+        Ok((Some(sealed.key_id), Some(sealed.ciphertext)))
+    }
+
+    /// Puts the private parts back, from the key ID at `column` and the ciphertext after it.
+    pub(super) fn open_release(
+        &self,
+        id: &ReleaseId,
+        spec: &mut ServiceSpec,
+        row: &Row<'_>,
+        column: usize,
+    ) -> Result<(), StoreError> {
+        if row.get::<_, Option<String>>(column)?.is_none() {
+            return Ok(());
+        }
+        let text = self.open(&format!("release/{id}"), row, column)?;
+        let Private { env, entrypoint, command, labels, health, jobs } =
+            serde_json::from_str(&text).map_err(|_| StoreError::Corrupt("release"))?;
+        let container = &mut spec.container;
+        (container.env, container.entrypoint, container.command) = (env, entrypoint, command);
+        (container.labels, container.health, spec.jobs) = (labels, health, jobs);
+        Ok(())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Private {
+    env: BTreeMap<String, String>,
+    entrypoint: Option<Vec<String>>,
+    command: Option<Vec<String>>,
+    labels: BTreeMap<String, String>,
+    health: Option<Health>,
+    jobs: BTreeMap<String, JobSpec>,
+}
+
+impl Store {
+    /// Gives the store its cipher and seals the releases and files that older versions stored as plain text. Hashes
+    /// are kept, so no container is replaced. Only the leader calls this: no older server is left then.
+    pub async fn seal_projects(&self, cipher: impl Cipher + 'static) -> Result<(), StoreError> {
+        self.vault().0.get_or_init(|| Box::new(cipher));
+        while self.read(|reader| is_any_plain(&reader.conn)).await? {
+            let vault = self.vault();
+            self.write(Durability::Durable, 1, move |db| {
+                // SQLite would leave the old text in its free pages.
+                let erase = |value| match db.conn {
+                    Connection::Sqlite(conn) => conn.pragma_update(None, "secure_delete", value),
+                    Connection::Postgres(_) => Ok(()),
+                };
+                erase(true)?;
+                let sealed = seal_some(db.conn, &vault);
+                erase(false)?;
+                sealed
+            })
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+const PLAIN_RELEASES: &str = "SELECT spec, id FROM service_release WHERE key_id IS NULL LIMIT 500";
+const PLAIN_FILES: &str = "SELECT id, source FROM project WHERE source <> '' LIMIT 100";
+
+fn is_any_plain(conn: &Connection) -> Result<bool, StoreError> {
+    Ok(conn.prepare_cached(PLAIN_RELEASES)?.exists([])? || conn.prepare_cached(PLAIN_FILES)?.exists([])?)
+}
+
+fn seal_some(conn: &Connection, vault: &Vault) -> Result<(), StoreError> {
+    let row = |row: &Row<'_>| Ok((projects::spec(row, 0)?, json::parsed::<ReleaseId>(row, 1, "release id")?));
+    let releases = json::rows(&mut conn.prepare_cached(PLAIN_RELEASES)?, [], row)?;
+    for (mut spec, id) in releases {
+        let (key_id, ciphertext) = vault.seal_release(&id, &mut spec)?;
+        conn.execute(
+            "UPDATE service_release SET spec = ?2, key_id = ?3, ciphertext = ?4 WHERE id = ?1",
+            (id.as_str(), json::text(&spec, "release")?, key_id, ciphertext),
+        )?;
+    }
+    let row =
+        |row: &Row<'_>| Ok((json::parsed::<ProjectId>(row, 0, "project id")?, row.get::<_, String>(1)?));
+    let files = json::rows(&mut conn.prepare_cached(PLAIN_FILES)?, [], row)?;
+    for (project, text) in files {
+        project_sources::insert(conn, vault, &project, None, false, &text)?;
+        conn.execute("UPDATE project SET source = '' WHERE id = ?1", [project.as_str()])?;
+    }
+    Ok(())
+}
