@@ -1,9 +1,11 @@
 """Everything that each release stored (tests/compat/*/state.tar.gz) works with the binary under test."""
 
+import contextlib
 import functools
 import json
 import pathlib
 import re
+import sqlite3
 import subprocess
 import time
 
@@ -95,6 +97,22 @@ def check_volumes(plane, host, expected):
     equal(read("db", "/data/id"), [expected["volume_content"]], "the restored volume")
 
 
+def check_sealed(plane, host):
+    """The files and environments that were plain text are encrypted now, and still reach a new container."""
+    def environments():
+        found = host.engine.containers(label=["muster.service_name=worker"], status=["running"])
+        inspected = json.loads(host.run("docker", "inspect", *(it["Id"] for it in found))[1])
+        return {tuple(sorted(it["Config"]["Env"])) for it in inspected}
+
+    with contextlib.closing(sqlite3.connect(f"file:{plane.data}/muster.db?mode=ro", uri=True)) as database:
+        plain = "SELECT source FROM project WHERE source <> '' UNION SELECT spec FROM service_release WHERE spec LIKE '%\"env\"%'"
+        equal(database.execute(plain).fetchall(), [], "plain text in the database")
+    check("environment:" in plane.must("projects", "export", "shop"), "the stored Compose file")
+    before = environments()
+    plane.must("services", "restart", "shop/worker", "--yes")
+    check(environments() == before and all("QUEUE=orders" in it for it in before), "the environment of a new container")
+
+
 @for_releases(surface.RELEASES)
 def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
     # The stored releases pin the image IDs of Docker's classic store.
@@ -126,6 +144,7 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     workers = [it["Id"] for it in host.engine.containers(label=["muster.service_name=worker"])]
     equal([secret(worker) for worker in workers], [projects.PASSWORD] * 2, "the secret from the database")
     check(set(before.values()) <= {*running().values(), *workers}, "the upgraded server replaces no container")
+    check_sealed(plane, host)
     released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
     wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
     if release in WITH_STORES:
