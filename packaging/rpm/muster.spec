@@ -7,6 +7,7 @@ License: Apache-2.0
 AutoReqProv: no
 Requires(pre): /usr/sbin/useradd
 Recommends: ca-certificates
+Suggests: git-core
 
 # Package the binaries as they are: no stripping, debug package or build ID links.
 %global __os_install_post %{nil}
