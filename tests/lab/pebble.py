@@ -47,9 +47,9 @@ def self_signed(folder: pathlib.Path, name: str, alt_name: str) -> tuple[str, st
 
 
 class Pebble:
-    """Becomes the cluster's CA. Its certificates are valid for `lifetime` seconds."""
+    """Becomes the cluster's CA. Its certificates are valid for `lifetime` seconds. Without `name_server`, the test runs one."""
 
-    def __init__(self, cluster: Cluster, lifetime: int = 86400) -> None:
+    def __init__(self, cluster: Cluster, lifetime: int = 86400, *, name_server: bool = True) -> None:
         self.cluster = cluster
         world, client = cluster.world, cluster.lab.client
         cert, key = self_signed(world.folder, "pebble", f"IP:{wire.CLIENT}")
@@ -70,9 +70,8 @@ class Pebble:
             f"-{flag}="
             for flag in ("http01", "https01", "tlsalpn01", "defaultIPv4", "defaultIPv6")
         ]
-        world.start(
-            "dns", client("pebble-challtestsrv", f"-dns01={wire.CLIENT}:53", *unused)
-        )
+        if name_server:
+            world.start("dns", client("pebble-challtestsrv", f"-dns01={wire.CLIENT}:53", *unused))
         no_chance = [
             "PEBBLE_VA_NOSLEEP=1",
             "PEBBLE_WFE_NONCEREJECT=0",
