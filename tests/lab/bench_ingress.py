@@ -1,7 +1,8 @@
 """Requests per CPU-second of the ingress, Caddy and nginx on one lab host. Run by `tests/lab/bench`.
 
 All three set forwarded headers and keep connections to one backend, an nginx that returns 1 KiB. None logs requests. wrk runs
-on the wire with 64 keep-alive connections. Rounds alternate between the proxies, and only the proxy's CPU time counts."""
+on the wire with 64 keep-alive connections. Rounds alternate between the proxies, and only the proxy's CPU time counts.
+A second route of the ingress has an IP list of 32 ranges, of which the last matches."""
 
 import os
 import pathlib
@@ -10,13 +11,15 @@ import shutil
 import statistics
 import subprocess
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+import wire
 from cluster import Cluster
 from pebble import self_signed
 from world import Child, World, check, descendants, wait_for
 
 TARGETS = {"Caddy": 1.5, "nginx": 0.7}
+RULES_TARGET = 0.9
 PROJECT = "services: {web: {image: 'lab/busybox:1', command: [sleep, '3600'], x-muster: {domains: {name: bench.test, https: false}}}}"
 NGINX = "daemon off; worker_processes {workers}; pid {pid}; events {{}} http {{ access_log off; keepalive_requests 100000000; {http} }}"
 NGINX_PROXY = """
@@ -57,6 +60,7 @@ class Proxy:
     name: str
     ports: dict[str, int]
     process: Child | str  # a child with its descendants, or a folder in /proc
+    domain: str = "bench.test"
 
     def cpu_seconds(self) -> float:
         process = self.process
@@ -90,6 +94,8 @@ def start(cluster: Cluster) -> list[Proxy]:
     world, [host] = cluster.world, cluster.hosts
     cluster.plane.must("ingress", "set", "--access-log", "false")
     cluster.plane.deployed("bench", PROJECT)
+    ranges = [*(f"192.0.2.{it * 8}/29" for it in range(31)), wire.CLIENT]
+    cluster.plane.must("domains", "add", "rules.test", "bench/web", "--no-https", "--allow", ",".join(ranges))
     [network] = cluster.one("bench", "web")[1]["NetworkSettings"]["Networks"].values()
     # A P-256 key, like that of the fallback certificate that the ingress serves here.
     cert, key = self_signed(world.folder, "bench", f"DNS:bench.test,DNS:{host.ip}")
@@ -132,7 +138,7 @@ def start(cluster: Cluster) -> list[Proxy]:
 def measure(cluster: Cluster, proxy: Proxy, scheme: str, seconds: int) -> float:
     target = [
         "-H",
-        "Host: bench.test",
+        f"Host: {proxy.domain}",
         f"{scheme}://{cluster.hosts[0].ip}:{proxy.ports[scheme]}/",
     ]
     curl = cluster.lab.client("curl", "-fsk", "--noproxy", "*", *target)
@@ -167,23 +173,23 @@ def main() -> None:
     with World("bench") as world:
         cluster = Cluster(world, 1, os.environ["LAB_ENGINE"])
         proxies = start(cluster)
+        listed = replace(proxies[0], name="IP list", domain="rules.test")
         print(
-            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx |"
+            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx | with an IP list |"
         )
-        print("|---|--:|--:|--:|--:|--:|")
+        print("|---|--:|--:|--:|--:|--:|--:|")
         for scheme in ("http", "https"):
             results = [
-                {it.name: measure(cluster, it, scheme, seconds) for it in proxies}
+                {it.name: measure(cluster, it, scheme, seconds) for it in (listed, *proxies)}
                 for _ in range(rounds)
             ]
             cells = [
                 f"{statistics.median(result[it.name] for result in results):,.0f}"
                 for it in proxies
             ]
-            for name, target in TARGETS.items():
-                ratio = statistics.median(
-                    result["Muster"] / result[name] for result in results
-                )
+            comparisons = [("Muster", name, target) for name, target in TARGETS.items()]
+            for own, other, target in [*comparisons, (listed.name, "Muster", RULES_TARGET)]:
+                ratio = statistics.median(result[own] / result[other] for result in results)
                 cells.append(
                     f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})"
                 )
