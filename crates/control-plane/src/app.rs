@@ -190,6 +190,7 @@ impl App {
         server_base::start(&base);
         base.spawn(server_base::retention::run(self.store.clone(), self.config.retention));
         let mut context = Context {
+            sources: crate::sources::Sources::new(base.clone(), &self.config.data_dir),
             base,
             fleet: self.fleet.clone(),
             cluster: self.cluster.clone(),
@@ -330,7 +331,9 @@ fn lead(context: &Context) -> Router {
     context.fleet.lead(&context.base);
     context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
     server_base::lead(&context.base);
-    router(context.clone())
+    let router = router(context.clone());
+    context.sources.lead(router.clone());
+    router
 }
 
 /// An address that a program on this machine can connect to.

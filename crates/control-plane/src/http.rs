@@ -20,6 +20,7 @@ pub(crate) struct Context {
     pub(crate) cluster: Arc<server_base::cluster::Cluster>,
     /// `None` on a server that does not lead.
     pub(crate) hosting: Option<hosting::Runtime>,
+    pub(crate) sources: crate::sources::Sources,
     pub(crate) readiness: Arc<health::Readiness>,
     pub(crate) public_metrics: bool,
 }

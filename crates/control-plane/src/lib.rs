@@ -12,6 +12,7 @@ mod installation;
 pub mod listen;
 mod metrics;
 mod setup;
+mod sources;
 
 pub use app::{Addresses, App, BuildError, FirstStart, ServeError};
 pub use config::{Config, ConfigError, RawConfig};

@@ -50,6 +50,24 @@ mod hosting;
 pub use fleet::*;
 pub use hosting::*;
 
+stored_states! {
+    /// What a Git source holds.
+    pub enum SourceKind {
+        Project = "project",
+        Configs = "configs",
+    }
+
+    /// What has become of a Git source's latest commit.
+    pub enum SourceState {
+        Syncing = "syncing",
+        Waiting = "waiting",
+        Deploying = "deploying",
+        Synced = "synced",
+        Failed = "failed",
+        Superseded = "superseded",
+    }
+}
+
 states! {
     /// What kind of actor changed something.
     pub enum ActorKind {

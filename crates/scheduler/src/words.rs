@@ -26,7 +26,10 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     if before.placement != after.placement {
         lines.push("placement".to_owned());
     }
-    if before.update != after.update {
+    if before.update.deadline_ms != after.update.deadline_ms {
+        lines.push("update deadline".to_owned());
+    }
+    if before.update.order != after.update.order {
         lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
     }
     if before.depends_on != after.depends_on {

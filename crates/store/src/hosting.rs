@@ -10,6 +10,7 @@ pub mod counts;
 pub mod deploy;
 mod failover;
 pub mod files;
+pub mod git_sources;
 pub mod host_logs;
 pub mod hosts;
 pub mod ingress;

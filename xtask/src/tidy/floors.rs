@@ -31,6 +31,7 @@ pub(crate) const FLOORS: &[(&str, Floor)] = &[
     ("scheduler", Floor::Level(3)),
     ("host-drivers", Floor::Level(3)),
     ("api", Floor::Level(3)),
+    ("bundle", Floor::Level(4)),
     ("store", Floor::Level(4)),
     ("host-agent", Floor::Level(4)),
     ("supervisor", Floor::Level(4)),

@@ -1,5 +1,7 @@
 //! Calls about hosts, and about what runs on them.
 
+mod git;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 

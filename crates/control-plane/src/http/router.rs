@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The document that `GET /api/v1/openapi.json` returns.
 pub fn openapi_document() -> OpenApi {
     let resources = server_base::api().into_openapi().merge_from(fleet::api().into_openapi());
+    let resources = resources.merge_from(crate::sources::router().into_openapi());
     describe(resources.merge_from(hosting::api().into_openapi()))
 }
 
@@ -39,6 +40,7 @@ fn api(context: &Context) -> (Router<Context>, OpenApi) {
         .merge(server_base::api().with_state(base.clone()))
         .merge(fleet::api().with_state(context.fleet.context(base.clone())))
         .merge(hosting.unwrap_or_default())
+        .merge(crate::sources::router().with_state(context.sources.clone()))
         .layer(middleware::from_fn(in_time))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .split_for_parts();

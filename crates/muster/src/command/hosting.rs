@@ -1,8 +1,7 @@
-//! The commands about hosts and what runs on them. Reading order: [`sources`] (Compose files of this machine),
+//! The commands about hosts and what runs on them. Reading order:
 //! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
 
 mod availability;
-mod build_context;
 mod builds;
 mod deploy;
 mod deployments;
@@ -43,6 +42,7 @@ pub(crate) use projects::projects;
 pub(crate) use registries::registries;
 pub(crate) use secrets::{read_secret, secrets};
 pub(crate) use services::{ps, services};
+pub(crate) use sources::sources;
 pub(crate) use streams::{exec, port_forward};
 pub(crate) use volumes::volumes;
 

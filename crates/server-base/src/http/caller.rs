@@ -22,6 +22,8 @@ pub struct Caller {
     access: Access,
     presented: Presented,
     address: IpAddr,
+    /// The server itself acts, under the token's label.
+    is_server: bool,
 }
 
 /// In a request's extensions: the route's rule admits callers that have a scope. Without it they are refused.
@@ -29,6 +31,28 @@ pub struct Caller {
 pub struct ScopesAdmitted;
 
 impl Caller {
+    /// An operator that stands for a task of this server. Put it in the extensions of a request that never leaves the process.
+    pub fn of_server(name: String) -> std::io::Result<Self> {
+        let role = Role::Operator;
+        let token = ApiToken {
+            id: model::ApiTokenId(0),
+            owner: name.clone(),
+            label: name,
+            role,
+            scope: None,
+            created_at: clock::now(),
+            expires_at: None,
+            revoked_at: None,
+            last_used_at: None,
+        };
+        Ok(Self {
+            access: Access::Program(store::ApiAccess { token, role, scope: None }),
+            presented: Presented::Bearer(crate::auth::SessionSecret::generate()?),
+            address: std::net::Ipv4Addr::UNSPECIFIED.into(),
+            is_server: true,
+        })
+    }
+
     /// Where the caller's role applies; `None`: everywhere.
     pub const fn scope(&self) -> Option<&Scope> {
         self.access.scope()
@@ -122,6 +146,7 @@ impl Caller {
     pub fn name(&self) -> String {
         match &self.access {
             Access::Person(session) => session.user_name.clone(),
+            Access::Program(access) if self.is_server => access.token.label.clone(),
             Access::Program(access) => access.token.name(),
         }
     }
@@ -162,12 +187,13 @@ impl Caller {
     pub fn entry(&self, action: &'static str, object: impl Into<String>) -> AuditEntry {
         let kind = match &self.access {
             Access::Person(_) => ActorKind::User,
+            Access::Program(_) if self.is_server => ActorKind::System,
             Access::Program(_) => ActorKind::Token,
         };
         AuditEntry {
             at: clock::now(),
             actor: Actor { kind, name: self.name() },
-            address: self.address.to_string(),
+            address: if self.is_server { String::new() } else { self.address.to_string() },
             action,
             object: object.into(),
             before: None,
@@ -198,7 +224,7 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
         if !is_read && by_itself && is_foreign(&parts.headers, &context.about.public_url) {
             return Err(ApiError::foreign());
         }
-        let caller = Self { access, presented, address: address.ip() };
+        let caller = Self { access, presented, address: address.ip(), is_server: false };
         if parts.extensions.get::<ScopesAdmitted>().is_none() {
             caller.require_unscoped("this")?;
         }

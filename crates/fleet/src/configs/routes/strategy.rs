@@ -21,6 +21,19 @@ fn word<T: DeserializeOwned>(field: &str, text: Option<String>, rule: &str) -> R
     text.map(|text| serde_json::from_value(text.into()).map_err(|_| invalid(field, rule))).transpose()
 }
 
+impl crate::Runtime {
+    /// Checks a configuration's name as the routes do.
+    pub fn check_config_name(name: &str) -> Result<(), ApiError> {
+        super::configs::config_name(name.to_owned()).map(drop)
+    }
+
+    /// Checks how an assignment is to roll out as the routes do.
+    pub fn check_rollout(batch_percent: Option<u32>, asked: &RolloutStrategy) -> Result<(), ApiError> {
+        super::assignments::percent(batch_percent)?;
+        parse(asked.clone()).map(drop)
+    }
+}
+
 /// Validates what a request asks for.
 pub(super) fn parse(asked: RolloutStrategy) -> Result<Strategy, ApiError> {
     let RolloutStrategy { soak_seconds, later_soak_seconds, telemetry_gate, .. } = asked;

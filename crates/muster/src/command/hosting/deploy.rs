@@ -1,12 +1,13 @@
 //! `muster deploy`, `adopt` and `diff`: what Compose files would do, and doing it.
 
+use std::path::Path;
+
 use api::adoption::Adopt;
 use api::uploads::{DeployPlan as Plan, DeployRequest};
 use api::{Client, ClientError};
-use model::service::bind;
+use bundle::Blobs;
 
-use super::sources::{self, Sources, wrong};
-use super::{build_context, builds, deployments, limit, timeout, uploads};
+use super::{builds, deployments, limit, timeout, uploads};
 use crate::cli::{AdoptArgs, Attending, ComposeArgs, Consent, DeployArgs, DiffArgs, Format, Global};
 use crate::command::consent::agree_as;
 use crate::command::runtime;
@@ -45,7 +46,7 @@ async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -
 pub(super) async fn carry_out(
     client: &Client,
     project: &str,
-    (mut deploy, blobs): (DeployRequest, uploads::Blobs),
+    (mut deploy, blobs): (DeployRequest, Blobs),
     consent: Consent,
     attending: &Attending,
     format: Format,
@@ -97,43 +98,69 @@ async fn request(
     client: &Client,
     args: &ComposeArgs,
     adopt: Option<Adopt>,
-) -> Result<(String, DeployRequest, uploads::Blobs), Failure> {
-    let Sources { project, deploy, directory, binds, builds } = sources::read(args)?;
+) -> Result<(String, DeployRequest, Blobs), Failure> {
+    let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
+    let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build };
+    let origin = bundle::Origin::Local(|text| output::warning(&safe(text)));
+    let opened = bundle::Project::open(&origin, Path::new("."), &options)?;
+    // A new project and an older server have none. Any other error recurs with the plan, after those in the files.
+    let stored = match opened.name() {
+        Some(name) => client.project_variables(&name).await.unwrap_or_default().items,
+        None => Vec::new(),
+    };
+    let sources = opened.read(stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())?;
+    let project = sources.project.clone();
     // Absent for a new project, and on a server that predates adoption.
-    let known = match binds.is_empty() || adopt.is_some() {
+    let known = match sources.binds.is_empty() || adopt.is_some() {
         true => None,
         false => super::optional(client.adoption(&project).await)?,
     };
-    let overlaps = |path: &str| {
-        known
-            .iter()
-            .flat_map(|it| &it.paths)
-            .any(|it| bind::overlaps(&bind::subpath(it), &bind::subpath(path)))
+    let in_place = match &known {
+        _ if adopt.is_some() => sources.binds.iter().cloned().collect(),
+        Some(known) => sources.in_place(&known.paths),
+        None => Vec::new(),
     };
-    let in_place: Vec<String> = binds.iter().filter(|it| adopt.is_some() || overlaps(it)).cloned().collect();
     if let Some(host) = known.as_ref().and_then(|it| it.host.as_ref()).filter(|_| !in_place.is_empty()) {
         output::note(&safe(&format!(
             "Not uploaded, because {host} uses them in place: {}",
             in_place.join(", ")
         )));
     }
-    let excluded = [args.no_upload.as_slice(), &in_place].concat();
-    let uploads::Packed { uploads, files, mut blobs } = uploads::pack(&directory, &binds, &excluded)?;
-    let mut request = DeployRequest::from(deploy);
-    (request.adopt, request.upload_files) = (adopt, known.map(|_| files).unwrap_or_default());
-    (request.uploads, request.allow_host_access) = (uploads, args.allow_host_access);
-    let mut packer = build_context::Packer::default();
-    for (service, build) in builds {
-        let files = packer.add(&directory, &build).map_err(|error| {
-            Failure::new(Kind::Content, safe(&format!("cannot read the build context of {service}: {error}")))
-        })?;
-        let inputs = request.build.get_or_insert_default();
-        inputs.services.insert(service, files);
-        (inputs.always, inputs.never, inputs.no_cache, inputs.pull) =
-            (args.build, args.no_build, args.no_cache, args.pull);
+    let (mut request, blobs) = sources.pack(&origin, &options, &in_place)?;
+    if known.is_none() {
+        request.upload_files.clear();
     }
-    blobs.append(&mut packer.blobs);
+    (request.adopt, request.force, request.allow_host_access) = (adopt, args.force, args.allow_host_access);
+    if let Some(inputs) = &mut request.build {
+        (inputs.no_cache, inputs.pull) = (args.no_cache, args.pull);
+    }
     Ok((project, request, blobs))
+}
+
+/// Problems in the Compose files go to standard error, as compilers write them.
+impl From<bundle::Error> for Failure {
+    fn from(error: bundle::Error) -> Self {
+        if !error.problems.is_empty() {
+            error.problems.iter().for_each(|problem| output::note(&safe(&problem.to_string())));
+            return wrong(error.problems.iter().filter(|it| it.severity == compose::Severity::Error).count());
+        }
+        let kind = match error.kind {
+            bundle::Kind::Usage => Kind::Usage,
+            bundle::Kind::NotFound => Kind::NotFound,
+            bundle::Kind::Failed => Kind::Failed,
+            bundle::Kind::Content => Kind::Content,
+        };
+        error
+            .hint
+            .iter()
+            .fold(Self::new(kind, safe(&error.message)), |failure, hint| failure.hint(safe(hint)))
+    }
+}
+
+/// The failure after problems that were told.
+fn wrong(count: usize) -> Failure {
+    let errors = super::counted(count, "error", "errors");
+    Failure::new(Kind::Content, format!("the Compose files have {errors}: nothing was changed"))
 }
 
 /// Unchanged files are no success while a service of theirs is down.

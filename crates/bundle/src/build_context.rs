@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use api::builds::BuildFiles;
@@ -15,7 +14,7 @@ use host_proto::task::is_remote;
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-use super::uploads::Blobs;
+use crate::{Blobs, Origin};
 
 /// The largest context, in bytes.
 const MAX_CONTEXT: u64 = 1 << 30;
@@ -28,26 +27,18 @@ const MIN_BLOB: usize = 128 << 10;
 
 /// Reads the local files of builds.
 #[derive(Default)]
-pub(super) struct Packer {
-    pub(super) blobs: Blobs,
+pub(crate) struct Packer {
+    pub(crate) blobs: Blobs,
     /// Services often share a context.
     packed: BTreeMap<(PathBuf, String), Vec<String>>,
 }
 
-/// Where a context of the Compose files is on this machine.
-fn locate(project: &Path, context: &str) -> PathBuf {
-    match (context.strip_prefix("~/"), std::env::var_os("HOME")) {
-        (Some(rest), Some(home)) => Path::new(&home).join(rest),
-        _ => project.join(context),
-    }
-}
-
 /// The path of a build's Dockerfile, if that is a local file.
-pub(super) fn dockerfile(project: &Path, build: &compose::Build) -> Option<PathBuf> {
-    let context = locate(project, &build.context);
+pub(crate) fn dockerfile(origin: &Origin, project: &Path, build: &compose::Build) -> Option<PathBuf> {
+    let context = origin.locate(project, &build.context);
     // Docker also finds the name in lower case.
-    let lower =
-        Some(context.join("dockerfile")).filter(|it| it.exists() && !context.join("Dockerfile").exists());
+    let lower = Some(context.join("dockerfile"))
+        .filter(|it| origin.exists(it) && !origin.exists(&context.join("Dockerfile")));
     let path = build
         .dockerfile
         .as_ref()
@@ -58,27 +49,34 @@ pub(super) fn dockerfile(project: &Path, build: &compose::Build) -> Option<PathB
 }
 
 impl Packer {
-    pub(super) fn add(&mut self, project: &Path, build: &compose::Build) -> io::Result<BuildFiles> {
+    pub(crate) fn add(
+        &mut self,
+        origin: &Origin,
+        project: &Path,
+        build: &compose::Build,
+    ) -> io::Result<BuildFiles> {
         let mut files = BuildFiles::default();
-        let dockerfile = dockerfile(project, build);
+        let dockerfile = dockerfile(origin, project, build);
         if let Some(path) = &dockerfile {
-            files.dockerfile = read_text(path)?;
+            files.dockerfile = read_text(origin, path)?;
         }
         for context in build.local_contexts() {
-            let root = locate(project, context);
+            let root = origin.locate(project, context);
+            origin.check(&root).map_err(at(&root))?;
             let own = dockerfile
                 .iter()
                 .filter(|_| *context == build.context)
                 .map(|it| it.with_added_extension("dockerignore"));
-            let ignore_file = own.chain([root.join(".dockerignore")]).find(|it| it.is_file());
-            let rules = ignore_file.as_deref().map(read_text).transpose()?.unwrap_or_default();
+            let ignore_file = own.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
+            let rules =
+                ignore_file.as_deref().map(|it| read_text(origin, it)).transpose()?.unwrap_or_default();
             let key = (root.canonicalize().map_err(at(&root))?, rules);
             if !self.packed.contains_key(&key) {
                 let ignore = Ignore::parse(&key.1)
                     .map_err(|error| io::Error::other(format!(".dockerignore: {error}")))?;
                 let chunks = Chunks { blobs: &mut self.blobs, list: Vec::new(), open: Vec::new(), total: 0 };
                 let mut archive = Builder::new(chunks);
-                pack(&mut archive, &root, Path::new(""), &ignore)?;
+                pack(origin, &mut archive, &root, Path::new(""), &ignore)?;
                 let mut chunks = archive.into_inner()?;
                 chunks.cut();
                 self.packed.insert(key.clone(), chunks.list);
@@ -93,17 +91,23 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-fn read_text(path: &Path) -> io::Result<String> {
+fn read_text(origin: &Origin, path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    fs::File::open(path).and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes)).map_err(at(path))?;
+    origin.open(path).and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes)).map_err(at(path))?;
     if bytes.len() as u64 > MAX_TEXT {
         return Err(at(path)(io::Error::other("larger than 1 MiB")));
     }
-    super::sources::decode(&bytes, &path.display().to_string()).map_err(|it| io::Error::other(it.to_string()))
+    crate::files::decode(&bytes, &path.display().to_string()).map_err(|it| io::Error::other(it.to_string()))
 }
 
 /// Adds the entries of a directory in name order. Modes are kept; owners and times are not, as in `docker build`.
-fn pack(archive: &mut Builder<Chunks<'_>>, root: &Path, directory: &Path, ignore: &Ignore) -> io::Result<()> {
+fn pack(
+    origin: &Origin,
+    archive: &mut Builder<Chunks<'_>>,
+    root: &Path,
+    directory: &Path,
+    ignore: &Ignore,
+) -> io::Result<()> {
     let listed = fs::read_dir(root.join(directory)).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = match listed {
         Err(_) if ignore.excludes(directory) => return Ok(()),
@@ -115,14 +119,14 @@ fn pack(archive: &mut Builder<Chunks<'_>>, root: &Path, directory: &Path, ignore
         let meta = entry.metadata().map_err(at(&path))?;
         let excluded = ignore.excludes(&name);
         let mut header = Header::new_gnu();
-        header.set_mode(meta.mode() & 0o7777);
+        header.set_mode(origin.permissions(&meta).0 & 0o7777);
         header.set_size(0);
         if meta.is_dir() && !excluded {
             header.set_entry_type(EntryType::Directory);
             archive.append_data(&mut header, &name, io::empty())?;
         }
         if meta.is_dir() && (!excluded || ignore.may_keep_below(&name)) {
-            pack(archive, root, &name, ignore)?;
+            pack(origin, archive, root, &name, ignore)?;
         } else if meta.is_symlink() && !excluded {
             header.set_entry_type(EntryType::Symlink);
             archive.append_link(&mut header, &name, fs::read_link(&path).map_err(at(&path))?)?;
@@ -190,8 +194,13 @@ mod tests {
 
     fn packed(root: &Path) -> (Vec<String>, Blobs) {
         let mut packer = Packer::default();
-        let files =
-            packer.add(root, &compose::Build { context: ".".to_owned(), ..Default::default() }).unwrap();
+        let files = packer
+            .add(
+                &Origin::Local(|_| {}),
+                root,
+                &compose::Build { context: ".".to_owned(), ..Default::default() },
+            )
+            .unwrap();
         (files.contexts["."].clone(), packer.blobs)
     }
 

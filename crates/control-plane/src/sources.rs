@@ -1,0 +1,230 @@
+//! Git as a source of projects and configurations. On the leader, `follow` runs one task per source: `git` fetches a
+//! commit, and `project` or `configs` applies it by calling the API in this process, as any operator would. A sync
+//! therefore passes the same checks, and leaves the same audit entries, as a deployment or rollout by hand.
+
+mod calls;
+mod configs;
+mod follow;
+mod git;
+mod hook;
+mod project;
+mod routes;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use api::services::git::SourceSettings;
+use axum::Router;
+use model::UnixMillis;
+use model::states::SourceState;
+use serde::{Deserialize, Serialize};
+use server_base::lock;
+use store::StoreError;
+use store::hosting::git_sources::GitSourceRow;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{AbortHandle, JoinSet};
+
+pub(crate) use routes::router;
+
+/// A checkout's uploads and build contexts are in memory, so only this many are worked on at once.
+const CHECKOUTS: usize = 2;
+
+/// The Git sources of this server. It dereferences to the server's shared context.
+#[derive(Debug, Clone)]
+pub(crate) struct Sources {
+    base: server_base::Context,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Holds the temporary directories.
+    directory: PathBuf,
+    /// A source was set or removed.
+    changed: Notify,
+    /// By name and version.
+    signals: Mutex<BTreeMap<(String, i64), Arc<Signal>>>,
+    checkouts: Semaphore,
+    /// Serializes changes of settings, which are checked against those of the other sources.
+    setting: tokio::sync::Mutex<()>,
+}
+
+/// What the routes and a source's task share.
+#[derive(Debug, Default)]
+struct Signal {
+    wake: Notify,
+    live: Mutex<Live>,
+}
+
+#[derive(Debug, Default)]
+struct Live {
+    /// An operator asked for a sync that has not begun.
+    requested: Option<Approval>,
+    /// One that was asked for is running.
+    is_busy: bool,
+    checked_at: Option<UnixMillis>,
+}
+
+/// What a person has agreed to; nothing by default.
+#[derive(Debug, Default)]
+struct Approval {
+    commit: String,
+    reasons: Vec<String>,
+}
+
+/// The stored outcome of the latest commit.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Status {
+    /// `None` before the first commit.
+    state: Option<SourceState>,
+    commit: Option<String>,
+    subject: Option<String>,
+    synced_commit: Option<String>,
+    reasons: Vec<String>,
+    warnings: Vec<String>,
+    /// Whether the failure can pass without another commit.
+    retry: bool,
+    /// Why the repository cannot be reached.
+    unreachable: Option<String>,
+    deployment: Option<String>,
+    /// Assignments with the revision that each should reach.
+    assignments: Vec<(String, u32)>,
+    /// The relative bind mounts that had files when the project was last deployed.
+    uploads: Vec<String>,
+}
+
+impl Status {
+    fn state(&self) -> SourceState {
+        match self.unreachable {
+            Some(_) => SourceState::Failed,
+            None => self.state.unwrap_or(SourceState::Syncing),
+        }
+    }
+}
+
+/// A source as it is stored.
+struct Stored {
+    row: GitSourceRow,
+    settings: SourceSettings,
+    status: Status,
+}
+
+impl Deref for Sources {
+    type Target = server_base::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
+}
+
+impl AsRef<server_base::Context> for Sources {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
+}
+
+impl Sources {
+    pub(crate) fn new(base: server_base::Context, data_dir: &Path) -> Self {
+        let shared = Shared {
+            directory: data_dir.join("git-checkouts"),
+            changed: Notify::new(),
+            signals: Mutex::default(),
+            checkouts: Semaphore::new(CHECKOUTS),
+            setting: tokio::sync::Mutex::default(),
+        };
+        Self { base, shared: Arc::new(shared) }
+    }
+
+    /// Starts the leader's tasks. `api` answers their calls.
+    pub(crate) fn lead(&self, api: Router) {
+        self.spawn(self.clone().supervise(api));
+    }
+
+    /// Keeps one task running for the current version of each source.
+    async fn supervise(self, api: Router) {
+        // A server that was killed leaves its checkouts behind.
+        let _ = tokio::fs::remove_dir_all(&self.shared.directory).await;
+        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<_, AbortHandle>::new());
+        loop {
+            let all = match self.all().await {
+                Ok(all) => all,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot load the Git sources; retrying");
+                    tokio::time::sleep(Duration::from_secs(10)).await;
+                    continue;
+                }
+            };
+            let is_current = |key: &(String, i64)| all.iter().any(|it| it.key() == *key);
+            for (key, task) in running.extract_if(.., |key, _| !is_current(key)) {
+                task.abort();
+                lock(&self.shared.signals).remove(&key);
+            }
+            for source in all {
+                running
+                    .entry(source.key())
+                    .or_insert_with(|| tasks.spawn(follow::run(self.clone(), api.clone(), source)));
+            }
+            while tasks.try_join_next().is_some() {}
+            self.shared.changed.notified().await;
+        }
+    }
+
+    async fn all(&self) -> Result<Vec<Stored>, StoreError> {
+        let parse = |row: GitSourceRow| {
+            let corrupt = |_| StoreError::Corrupt("Git source");
+            let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
+            Ok(Stored { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row })
+        };
+        self.store.git_sources().await?.into_iter().map(parse).collect()
+    }
+
+    fn signal(&self, source: &Stored) -> Arc<Signal> {
+        lock(&self.shared.signals).entry(source.key()).or_default().clone()
+    }
+}
+
+impl Stored {
+    fn key(&self) -> (String, i64) {
+        (self.row.name.clone(), self.row.version)
+    }
+}
+
+fn short(commit: &str) -> &str {
+    commit.get(..12).unwrap_or(commit)
+}
+
+/// Why a commit was not applied.
+#[derive(Debug)]
+enum Stop {
+    /// The commit is at fault.
+    Broken(String),
+    /// The network, the hosts or the server is; the next poll tries again.
+    Temporary(String),
+    /// A person must agree to these effects.
+    NeedsApproval(Vec<String>),
+}
+
+/// A commit that was fetched and is being applied.
+struct Attempt<'a> {
+    calls: &'a calls::Calls,
+    settings: &'a SourceSettings,
+    /// For deployments and revisions: the commit and its subject.
+    message: String,
+    /// The effects that a person has agreed to for this commit.
+    approved: &'a [String],
+    status: &'a mut Status,
+}
+
+impl Attempt<'_> {
+    fn require_approval(&self, reasons: Vec<String>) -> Result<(), Stop> {
+        match reasons.iter().all(|it| self.approved.contains(it)) {
+            true => Ok(()),
+            false => Err(Stop::NeedsApproval(reasons)),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Nothing that a checkout's Compose files name can lead out of it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use bundle::{Options, Origin, Project};
+
+#[test]
+fn no_path_or_link_leads_out_of_a_checkout_and_modes_do_not_depend_on_the_umask() {
+    let dir = tempfile::tempdir().unwrap();
+    let outer = dir.path().canonicalize().unwrap();
+    let (root, app) = (outer.join("checkout"), outer.join("checkout/app"));
+    for directory in ["checkout/app/ignoring", "checkout/shared", "outside"] {
+        fs::create_dir_all(outer.join(directory)).unwrap();
+    }
+    for file in
+        ["outside/file", "outside/Dockerfile", "checkout/shared/file", "checkout/app/ignoring/Dockerfile"]
+    {
+        fs::write(outer.join(file), "A=1").unwrap();
+    }
+    symlink(outer.join("outside"), app.join("absolute")).unwrap();
+    symlink("../../outside", app.join("relative")).unwrap();
+    symlink("../shared", app.join("inside")).unwrap();
+    symlink("../relative/file", app.join("ignoring/.dockerignore")).unwrap();
+    let (origin, options) = (Origin::Checkout(root.clone()), Options::default());
+    let pack = |service: &str, top: &str| {
+        fs::write(app.join("compose.yaml"), format!("name: app\nservices: {{web: {{{service}}}}}\n{top}"))
+            .unwrap();
+        Project::open(&origin, &app, &options)?.read(BTreeMap::new())?.pack(&origin, &options, &[])
+    };
+    let refuses = |service: &str, top: &str| {
+        let error = pack(service, top).map(drop).expect_err(service).to_string();
+        assert!(error.contains("leads out of the repository"), "{service} {top}: {error}");
+    };
+    let absolute = outer.join("outside").display().to_string();
+    for out in ["../../outside", "./absolute", "./relative", "./inside/../../outside", &absolute] {
+        refuses(&format!("image: a, env_file: [{out}/file]"), "");
+        refuses(&format!("image: a, env_file: [{{path: {out}/missing, required: false}}]"), "");
+        refuses(&format!("extends: {{file: {out}/file, service: a}}"), "");
+        refuses("image: a", &format!("include: [{out}/file]"));
+        refuses("image: a, secrets: [a]", &format!("secrets: {{a: {{file: {out}/file}}}}"));
+        refuses("image: a, configs: [a]", &format!("configs: {{a: {{file: {out}/file}}}}"));
+        refuses(&format!("build: {out}"), "");
+        refuses(&format!("build: {{context: ., dockerfile: {out}/Dockerfile}}"), "");
+        refuses(
+            &format!("build: {{context: ., dockerfile_inline: x, additional_contexts: {{a: {out}}}}}"),
+            "",
+        );
+    }
+    for out in ["../../outside", "./absolute", "./relative/file"] {
+        refuses(&format!("image: a, volumes: ['{out}:/a']"), "");
+    }
+    refuses("build: ignoring", "");
+
+    let inside = || pack("image: a, env_file: [inside/file], volumes: ['./inside:/a']", "").unwrap();
+    let (request, blobs) = inside();
+    assert_eq!(request.uploads["./inside"].files, 1);
+    fs::set_permissions(root.join("shared/file"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert_eq!(inside().1, blobs);
+    symlink("relative/file", app.join(".env")).unwrap();
+    refuses("image: a", "");
+}
