@@ -44,15 +44,16 @@ async fn set(args: IngressSet, global: &Global) -> Result<(), Failure> {
         dns_check: args.dns_check,
     };
     let client = client(&args.listing.connection, global)?;
+    let ingress = match change == IngressChange::default() {
+        true => client.ingress().await?,
+        false => client.change_ingress(&change).await?,
+    };
+    // After the ACME settings, so that the first orders already go to the new CA.
     match (provider, args.dns_provider) {
         (Some(provider), _) => drop(client.set_dns_provider(&provider).await?),
         (None, Some(_)) => client.remove_dns_provider().await?,
         (None, None) => {}
     }
-    let ingress = match change == IngressChange::default() {
-        true => client.ingress().await?,
-        false => client.change_ingress(&change).await?,
-    };
     print(&args.listing, &client, &ingress).await
 }
 
