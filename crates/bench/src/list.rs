@@ -1,11 +1,11 @@
-//! `muster bench list`: the latency of agent lists with three filters over a large inventory, on each database.
+//! `muster bench list`: the latency of agent lists with three filters, and within scopes, over a large inventory, on each database.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::agent::{Agent, Transport};
@@ -48,28 +48,58 @@ enum Database {
 struct Query {
     name: &'static str,
     filters: &'static str,
+    /// The agent selectors of the caller's scope; none: no scope.
+    scope: &'static [&'static str],
     matches: fn(Profile) -> bool,
 }
 
-const QUERIES: [Query; 4] = [
+const QUERIES: [Query; 8] = [
     Query {
         name: "three narrow attributes",
         filters: "selector=team=team-7,cloud.region=region-3,host.arch=arm64",
+        scope: &[],
         matches: |agent| agent.team == 7 && agent.region == 3 && agent.arm,
     },
     Query {
         name: "three broad attributes",
         filters: "selector=os.type=linux,deployment.environment.name=production,host.arch=amd64",
+        scope: &[],
         matches: |agent| agent.production && !agent.arm,
     },
     Query {
         name: "equality, set and negation",
         filters: "selector=host.arch=arm64,cloud.region%20in%20(region-1,region-2),team!=team-7",
+        scope: &[],
         matches: |agent| agent.arm && [1, 2].contains(&agent.region) && agent.team != 7,
     },
     Query {
         name: "attribute, state and text",
         filters: "selector=team=team-7&state=disconnected&q=otelcol",
+        scope: &[],
+        matches: |agent| agent.team == 7,
+    },
+    Query {
+        name: "narrow scope",
+        filters: "sort=name",
+        scope: &["owner=seven"],
+        matches: |agent| agent.team == 7,
+    },
+    Query {
+        name: "broad scope of two selectors",
+        filters: "sort=name",
+        scope: &["owner=seven", "tier=prod"],
+        matches: |agent| agent.team == 7 || agent.production,
+    },
+    Query {
+        name: "broad scope and two attributes",
+        filters: "selector=cloud.region=region-3,host.arch=arm64",
+        scope: &["tier=prod"],
+        matches: |agent| agent.production && agent.region == 3 && agent.arm,
+    },
+    Query {
+        name: "narrow scope, state and text",
+        filters: "state=disconnected&q=otelcol",
+        scope: &["owner=seven"],
         matches: |agent| agent.team == 7,
     },
 ];
@@ -96,18 +126,36 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         postgres.iter().for_each(|postgres| postgres.attach(command, any));
     })?
     .ready()?;
-    let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
+    let (console, password) = server.api.as_ref().context("the server has no API")?;
+    let admin = Api::log_in(console, password, None).await?.target().clone();
+    let mut targets = Vec::new();
+    for labels in [
+        json!({}),
+        json!({ "tier": "prod" }),
+        json!({ "owner": "seven" }),
+        json!({ "tier": "prod", "owner": "seven" }),
+    ] {
+        let token = token(&admin, "tokens", json!({ "label": "bench", "agent_labels": labels })).await?;
+        targets.push(Target::new(&server.opamp, Some(&token), None, false)?);
+    }
     let start = Instant::now();
     for first in (0..agents).step_by(STEP as usize) {
         let end = agents.min(first + STEP);
-        enrol(&target, first..end).await?;
+        for (group, target) in targets.iter().enumerate() {
+            let numbers: Vec<_> =
+                (first..end).filter(|number| token_of(Profile::of(*number)) == group).collect();
+            enrol(target, &numbers).await?;
+        }
         progress(&format!("{name}: {end} of {agents} agents stored after {} s", start.elapsed().as_secs()));
     }
     Process::new(server.pid())?.quiet(Duration::from_secs(2), Duration::from_secs(30)).await?;
 
-    let (console, password) = server.api.as_ref().context("the server has no API")?;
-    let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
     for query in QUERIES {
+        let scope = (!query.scope.is_empty()).then(|| json!({ "agents": query.scope }));
+        let token =
+            token(&admin, "api-tokens", json!({ "label": "bench", "role": "viewer", "scope": scope }))
+                .await?;
+        let mut api = Connection::open(Target::new(console, Some(&token), None, false)?).await?;
         let path = format!("/api/v1/agents?limit=100&{}", query.filters);
         let expected = (0..agents).map(Profile::of).filter(|agent| (query.matches)(*agent)).count();
         let total = api.call("GET", &path, Value::Null).await?["total"].take();
@@ -127,12 +175,22 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
     Ok(())
 }
 
+/// The index of the enrolment token that gives an agent its labels.
+fn token_of(agent: Profile) -> usize {
+    usize::from(agent.production) + 2 * usize::from(agent.team == 7)
+}
+
+/// Creates an enrolment token or an API token.
+async fn token(admin: &Target, kind: &str, body: Value) -> anyhow::Result<String> {
+    let made = Connection::open(admin.clone()).await?.call("POST", &format!("/api/v1/{kind}"), body).await?;
+    made["token"].as_str().map(str::to_owned).context("the server returned no token")
+}
+
 /// Each connection carries many agents, one after the other.
-async fn enrol(target: &Target, numbers: std::ops::Range<u32>) -> anyhow::Result<()> {
+async fn enrol(target: &Target, numbers: &[u32]) -> anyhow::Result<()> {
     let mut workers = JoinSet::new();
-    for offset in 0..ENROLLING {
-        let (target, numbers) =
-            (target.clone(), (numbers.start + offset..numbers.end).step_by(ENROLLING as usize));
+    for numbers in numbers.chunks(numbers.len().div_ceil(ENROLLING as usize).max(1)) {
+        let (target, numbers) = (target.clone(), numbers.to_vec());
         workers.spawn(async move {
             let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
             let mut agent = Agent::connect(&target, Transport::Http { gzip: false }, &mut random).await?;

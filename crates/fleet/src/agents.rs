@@ -16,9 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::agents::{AgentSummary, Drift, Offered};
-use api::overview::ConfigCounts;
 use bytes::Bytes;
-use model::{ConfigState, RevisionId, UnixMillis};
+use model::{RevisionId, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use store::{AgentQuery, AuditEntry, Forgotten, Store, StoreError};
@@ -124,28 +123,6 @@ impl Fleet {
         let (agent, plan) = (self.configs.stored_agent(uid).await?, self.configs.plan());
         let compare = move || Some(config::with_drift(&plan, agent?.offered(&plan)?, effective));
         Ok(tokio::task::spawn_blocking(compare).await.ok().flatten().unwrap_or_default())
-    }
-
-    /// How many agents are how far with their configuration.
-    pub(crate) async fn config_counts(&self) -> Result<ConfigCounts, StoreError> {
-        let counts = self.store.config_counts().await?;
-        let of = |state| counts.get(&state).copied().unwrap_or(0);
-        Ok(ConfigCounts {
-            in_sync: of(ConfigState::InSync),
-            offered: of(ConfigState::Offered),
-            applying: of(ConfigState::Applying),
-            failed: of(ConfigState::Failed),
-            drifted: of(ConfigState::Drifted),
-            not_configurable: of(ConfigState::NotConfigurable),
-            unmanaged: of(ConfigState::Unmanaged),
-        })
-    }
-
-    /// How many agents are in which state.
-    pub(crate) async fn counts(&self) -> Result<api::overview::AgentCounts, StoreError> {
-        let store::AgentCounts { connected, silent, disconnected, unhealthy, healthy: _, total, replaced: _ } =
-            self.store.agent_counts().await?;
-        Ok(api::overview::AgentCounts { connected, silent, disconnected, unhealthy, total })
     }
 
     /// Forgets a disconnected agent.

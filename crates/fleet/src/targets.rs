@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use model::Selector;
 use opamp_proto::InstanceUid;
 use opamp_proto::uid::InvalidUid;
+use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use store::Store;
 use store::trust::TrustRow;
 
-/// Each agent once. `replaced`: a selector also matches agents that were replaced.
+/// Each agent once, and only those in the caller's scope. `replaced`: a selector also matches agents that were replaced.
 pub(crate) async fn resolve(
     store: &Store,
+    caller: &Caller,
     agents: Option<Vec<String>>,
     selector: Option<String>,
     replaced: bool,
@@ -22,6 +24,9 @@ pub(crate) async fn resolve(
                 agents.iter().map(|text| text.parse()).collect();
             let uids = uids.map_err(|error| ApiError::parameter("agents", error.to_string()))?;
             for uid in &uids {
+                if caller.scope().is_some() && !caller.sees_agent(&store.labels(*uid).await?) {
+                    return Err(unknown(*uid));
+                }
                 known(store, *uid).await?;
             }
             Ok(uids.into_iter().collect())
@@ -29,7 +34,7 @@ pub(crate) async fn resolve(
         (None, Some(text)) => {
             let selector =
                 Selector::parse(&text).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
-            Ok(store.target_agents(selector, replaced).await?)
+            Ok(store.target_agents(selector, caller.scope().cloned(), replaced).await?)
         }
         _ => Err(ApiError::parameter("selector", "give exactly one of agents and selector")),
     }
@@ -37,5 +42,9 @@ pub(crate) async fn resolve(
 
 /// An agent, or 404.
 pub(crate) async fn known(store: &Store, uid: InstanceUid) -> Result<TrustRow, ApiError> {
-    store.agent_trust(uid).await?.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))
+    store.agent_trust(uid).await?.ok_or_else(|| unknown(uid))
+}
+
+fn unknown(uid: InstanceUid) -> ApiError {
+    ApiError::not_found(format!("agent {uid} not found"))
 }

@@ -3,6 +3,7 @@
 
 mod platforms;
 pub(crate) mod resolve;
+mod scope;
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,7 @@ async fn start(
 ) -> Result<Json<TaskList>, ApiError> {
     caller.require(Role::Operator)?;
     let (project, services) = (project_name(&name)?, &context.services);
-    let (wish, needed) = services.read_with_builds(&project, &body).await?;
+    let (wish, needed) = context.read_deployment(&caller, &project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
     let body = wish.source.effective();
     for needed in needed {
@@ -77,7 +78,12 @@ async fn start(
             );
         }
         let host = services
-            .builder(&project, wish.compose.builder.host.as_deref(), needed.recipe.platform.as_deref())
+            .builder(
+                &caller,
+                &project,
+                wish.compose.builder.host.as_deref(),
+                needed.recipe.platform.as_deref(),
+            )
             .await?;
         let names = [project.as_str(), &needed.service, &needed.fingerprint];
         let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
@@ -103,6 +109,7 @@ impl Services {
     /// takes a labelled one, then the last builder for its cache, then the one with the most memory.
     async fn builder(
         &self,
+        caller: &Caller,
         project: &str,
         named: Option<&str>,
         platform: Option<&str>,
@@ -114,7 +121,8 @@ impl Services {
         };
         let last =
             self.store.tasks(filter).await?.into_iter().find(Task::has_succeeded).and_then(|it| it.host_id);
-        let hosts = self.store.hosts().await?;
+        let mut hosts = self.store.hosts().await?;
+        hosts.retain(|host| crate::context::scope::may_place(caller, host));
         let is_labelled = |host: &Host| host.labels.get(BUILDER_LABEL).is_some_and(|it| it == "true");
         let allowed = |host: &&Host| match named {
             Some(name) => host.name == name,

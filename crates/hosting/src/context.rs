@@ -1,5 +1,7 @@
 //! The state that hosting routes work with.
 
+pub(crate) mod scope;
+
 use std::ops::Deref;
 use std::sync::Arc;
 

@@ -40,7 +40,9 @@ async fn list(
     let parameters = parameters.only(&["project"])?;
     let mut list = JobList::default();
     for project in context.store.projects().await? {
-        if parameters.get("project").is_some_and(|it| it != project.name) {
+        if parameters.get("project").is_some_and(|it| it != project.name)
+            || !caller.sees_project(&project.name)
+        {
             continue;
         }
         let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
@@ -91,6 +93,9 @@ async fn start(
     let release = service.current.as_ref().and_then(|id| world.releases.get(id));
     let release =
         release.ok_or_else(|| ApiError::conflict(format!("{object} has no release yet; deploy it first")))?;
+    if crate::context::scope::has_host_access(release) {
+        caller.require_unscoped("running a command in a service with host access")?;
+    }
     let job = body.job.as_ref().map(|name| {
         let missing = || ApiError::not_found(format!("{object} has no job {name:?}; see muster jobs list"));
         release.spec.jobs.get(name).ok_or_else(missing)

@@ -17,6 +17,7 @@ use store::{AuditEntry, StoreError};
 
 pub(crate) use blobs::Uploads;
 pub use distribution::registry_endpoint;
+pub(crate) use pull::names;
 pub(crate) use routes::router;
 
 use crate::Context;

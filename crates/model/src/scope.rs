@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use host_proto::id::ProjectId;
 use serde::{Deserialize, Serialize};
 
 use crate::label::{LabelChange, Labels};
@@ -26,6 +27,9 @@ pub struct Scope {
     pub agents: BTreeSet<LabelSet>,
     /// Names of configurations.
     pub configs: BTreeSet<Pattern>,
+    /// Where replicas may run, if an intersection made that differ from `hosts`.
+    #[serde(skip)]
+    placement: Option<BTreeSet<LabelSet>>,
 }
 
 /// A name, or a prefix followed by `*`.
@@ -73,6 +77,7 @@ impl Scope {
             hosts: set(hosts)?,
             agents: set(agents)?,
             configs: set(configs)?,
+            placement: None,
         })
     }
 
@@ -83,12 +88,34 @@ impl Scope {
 
     /// Whether a project is in the scope.
     pub fn allows_project(&self, name: &str) -> bool {
-        self.projects.iter().any(|pattern| pattern.matches(name))
+        // Routes take a project's ID in place of its name, and a prefix could match one.
+        self.projects.iter().any(|pattern| pattern.matches(name)) && name.parse::<ProjectId>().is_err()
     }
 
-    /// Whether a configuration is in the scope.
+    /// Whether a repository of the built-in registry is in the scope: its first part names a project, with `-` for `_`
+    /// as in the names of built images.
+    pub fn allows_repository(&self, repository: &str) -> bool {
+        let first = repository.split('/').next().unwrap_or_default();
+        self.projects.iter().any(|it| it.matches(first) || Pattern(it.0.replace('_', "-")).matches(first))
+    }
+
+    /// The hosts on which the scope's projects may run. A scope that names no hosts leaves that to the scheduler.
+    pub fn placement(&self) -> BTreeSet<LabelSet> {
+        match &self.placement {
+            Some(sets) => sets.clone(),
+            None if self.hosts.is_empty() => [LabelSet(Labels::new())].into(),
+            None => self.hosts.clone(),
+        }
+    }
+
+    /// Whether the scope's projects may run on a host with these labels.
+    pub fn allows_placement(&self, labels: &Labels) -> bool {
+        self.placement().iter().any(|set| set.matches(labels))
+    }
+
+    /// Whether a configuration, or a secret for configurations, is in the scope. Packages and connection profiles never are.
     pub fn allows_config(&self, name: &str) -> bool {
-        self.configs.iter().any(|pattern| pattern.matches(name))
+        self.configs.iter().any(|pattern| pattern.matches(name)) && !name.contains('/')
     }
 
     /// Whether a host with these labels is in the scope.
@@ -152,15 +179,24 @@ impl Scope {
             one.iter().flat_map(|a| other.iter().filter_map(move |b| and(a, b))).collect()
         }
         let (Some(one), Some(other)) = (one, other) else { return one.or(other).cloned() };
-        if other.contains(one) || one.contains(other) {
-            return Some(if other.contains(one) { one } else { other }.clone());
+        let placement = pairs(&one.placement(), &other.placement(), LabelSet::and);
+        let mut both = if other.contains(one) {
+            one.clone()
+        } else {
+            Self {
+                projects: pairs(&one.projects, &other.projects, Pattern::and),
+                hosts: pairs(&one.hosts, &other.hosts, LabelSet::and),
+                agents: pairs(&one.agents, &other.agents, LabelSet::and),
+                configs: pairs(&one.configs, &other.configs, Pattern::and),
+                placement: None,
+            }
+        };
+        if !placement.iter().all(|it| both.allows_placement(&it.0))
+            || !both.placement().iter().all(|own| placement.iter().any(|it| it.matches(&own.0)))
+        {
+            both.placement = Some(placement);
         }
-        Some(Self {
-            projects: pairs(&one.projects, &other.projects, Pattern::and),
-            hosts: pairs(&one.hosts, &other.hosts, LabelSet::and),
-            agents: pairs(&one.agents, &other.agents, LabelSet::and),
-            configs: pairs(&one.configs, &other.configs, Pattern::and),
-        })
+        Some(both)
     }
 }
 
@@ -297,7 +333,13 @@ mod tests {
         let other =
             scope(json!({"projects": ["shop-eu*", "shop"], "agents": ["env=prod"], "hosts": ["team=b"]}));
         let both = Scope::intersection(Some(&one), Some(&other)).unwrap();
-        assert_eq!(both, scope(json!({"projects": ["shop-eu*"], "agents": ["env=prod,team=a"]})));
+        assert_eq!(
+            json!(both),
+            json!(scope(json!({"projects": ["shop-eu*"], "agents": ["env=prod,team=a"]})))
+        );
+        assert!(both.placement().is_empty());
+        let narrowed = Scope::intersection(Some(&scope(json!({"projects": ["blog"]}))), Some(&one)).unwrap();
+        assert_eq!((narrowed.hosts.len(), narrowed.placement()), (0, one.hosts.clone()));
         assert!(one.contains(&both) && other.contains(&both) && !both.contains(&one));
         assert!(!scope(json!({"projects": ["shop"]})).contains(&scope(json!({"projects": ["shop*"]}))));
         assert_eq!(Scope::intersection(None, Some(&one)), Some(one));

@@ -203,7 +203,13 @@ pub fn place(
     };
     let mut refusals = BTreeMap::new();
     let mut can = Vec::new();
-    for view in hosts {
+    let is_within = |view: &&HostView| is_in_scope(&release.spec.placement, &view.host);
+    if !release.spec.placement.scope.is_empty() && !hosts.iter().any(|view| is_within(&view)) {
+        let sets: Vec<_> = release.spec.placement.scope.iter().map(ToString::to_string).collect();
+        let why = format!("no eligible host has the labels of its scope ({})", sets.join(" or "));
+        return Placed { at_home: false, ..Placed::nowhere(why) };
+    }
+    for view in hosts.iter().filter(is_within) {
         let full = || {
             let Room { network, capacity, free } = room(world, service, release, view)?;
             let taken = coming.iter().filter(|it| **it == view.host.id).count();
@@ -294,9 +300,14 @@ pub fn matches_placement(release: &Release, view: &HostView) -> bool {
     admits(&release.spec.placement, &view.host)
 }
 
-/// Whether a placement's host name and selector allow a host.
+fn is_in_scope(placement: &Placement, host: &Host) -> bool {
+    placement.scope.is_empty() || placement.scope.iter().any(|set| set.matches(&host.labels))
+}
+
+/// Whether a placement's scope, host name and selector allow a host.
 pub fn admits(placement: &Placement, host: &Host) -> bool {
-    placement.host.as_ref().is_none_or(|name| *name == host.name)
+    is_in_scope(placement, host)
+        && placement.host.as_ref().is_none_or(|name| *name == host.name)
         && placement.selector.as_ref().is_none_or(|text| selects(text, host))
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn list(
     parameters: Parameters,
 ) -> Result<Json<AuditPage>, ApiError> {
     let parameters = parameters.only(&[&FILTER[..], &["limit", "cursor"]].concat())?;
-    let query = query(&parameters)?;
+    let query = AuditQuery { scope: caller.scope().cloned(), ..query(&parameters)? };
     let limit = parameters
         .parse("limit", "a number from 1 to 500", |text| {
             text.parse::<u32>().ok().filter(|limit| (1..=500).contains(limit))
@@ -173,6 +173,7 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         object: text("object")?,
         since: moment("since")?,
         until: moment("until")?,
+        scope: None,
     })
 }
 

@@ -1,13 +1,13 @@
 //! The audit trail: who changed what, when and from where. An entry is written in the transaction of the change that
 //! it tells of, so neither is ever there without the other. Rows are only added.
 
-use model::UnixMillis;
 pub use model::states::ActorKind;
+use model::{Scope, UnixMillis};
 use rusqlite::types::Value as Sql;
 use serde_json::Value;
 
 use crate::error::StoreError;
-use crate::sql::{Row, params_from_iter};
+use crate::sql::{Connection, Row, params_from_iter};
 use crate::store::Store;
 use crate::value;
 use crate::webhooks::{self, Event};
@@ -108,6 +108,8 @@ pub struct AuditQuery {
     pub since: Option<UnixMillis>,
     /// Before this moment.
     pub until: Option<UnixMillis>,
+    /// About an object of this scope.
+    pub scope: Option<Scope>,
 }
 
 /// Which way the trail is read, and from where.
@@ -146,12 +148,12 @@ impl Store {
         limit: u32,
     ) -> Result<Vec<AuditRecord>, StoreError> {
         self.read(move |reader| {
-            let (mut filter, mut values) = filter(&query);
+            let (mut filter, mut values) = filter(&reader.conn, &query)?;
             let (bound, number, direction) = match order {
                 AuditOrder::NewestBefore(number) => ("id < ?", number, "DESC"),
                 AuditOrder::OldestAfter(number) => ("id > ?", number, "ASC"),
             };
-            filter.push(bound);
+            filter.push(bound.to_owned());
             values.extend([Sql::Integer(number), Sql::Integer(i64::from(limit))]);
             let sql = format!(
                 "SELECT id, at, actor_kind, actor, address, action, object, before, after FROM audit
@@ -192,7 +194,7 @@ impl Store {
     /// How many entries there are.
     pub async fn audit_count(&self, query: AuditQuery) -> Result<u64, StoreError> {
         self.read(move |reader| {
-            let (filter, values) = filter(&query);
+            let (filter, values) = filter(&reader.conn, &query)?;
             let filter = if filter.is_empty() { "TRUE".to_owned() } else { filter.join(" AND ") };
             let sql = format!("SELECT count(*) FROM audit WHERE {filter}");
             let mut statement = reader.conn.prepare_cached(&sql)?;
@@ -204,8 +206,8 @@ impl Store {
 
 /// The conditions and their values. A word matches itself and what goes on after the separator; the range ends at
 /// the character that follows the separator, so an index serves it.
-fn filter(query: &AuditQuery) -> (Vec<&'static str>, Vec<Sql>) {
-    let AuditQuery { actor, action, object, since, until } = query;
+fn filter(conn: &Connection, query: &AuditQuery) -> Result<(Vec<String>, Vec<Sql>), StoreError> {
+    let AuditQuery { actor, action, object, since, until, scope } = query;
     let (mut filter, mut values) = (Vec::new(), Vec::new());
     if let Some(actor) = actor {
         filter.push("actor = ?");
@@ -225,7 +227,9 @@ fn filter(query: &AuditQuery) -> (Vec<&'static str>, Vec<Sql>) {
             values.push(Sql::Integer(moment.0));
         }
     }
-    (filter, values)
+    let scope =
+        scope.as_ref().map(|scope| crate::sql::scopes::audited(conn, scope, &mut values)).transpose()?;
+    Ok((filter.into_iter().map(str::to_owned).chain(scope).collect(), values))
 }
 
 fn from_row(row: &Row<'_>) -> Result<AuditRecord, StoreError> {

@@ -27,8 +27,21 @@ impl Store {
         after: Option<String>,
         limit: u32,
     ) -> Result<ConfigPage, StoreError> {
-        self.read(move |reader| page(&reader.conn, text.as_deref(), after.as_deref(), limit.clamp(1, 500)))
-            .await
+        self.configs_in(None, text, after, limit).await
+    }
+
+    /// The same within a scope.
+    pub async fn configs_in(
+        &self,
+        scope: Option<model::Scope>,
+        text: Option<String>,
+        after: Option<String>,
+        limit: u32,
+    ) -> Result<ConfigPage, StoreError> {
+        self.read(move |reader| {
+            page(&reader.conn, scope.as_ref(), text.as_deref(), after.as_deref(), limit.clamp(1, 500))
+        })
+        .await
     }
 
     /// The configuration of a name.

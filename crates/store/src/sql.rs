@@ -7,6 +7,7 @@
 mod error;
 mod params;
 mod row;
+pub(crate) mod scopes;
 mod statement;
 
 pub(crate) use error::{Error, OptionalExtension, Result};

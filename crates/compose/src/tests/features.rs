@@ -358,6 +358,7 @@ fn placement_is_a_host_a_selector_or_a_spread() {
         keep_replacement: false,
         share_volumes: false,
         direct_addresses: false,
+        scope: Vec::new(),
         host: Some("north-1".to_owned()),
         selector: Some("disk=ssd".to_owned()),
         spread: Some(Spread::Label("zone".to_owned())),

@@ -1,6 +1,8 @@
 //! The gate that every request passes. It looks up the route's rule and admits callers that have a scope only as the
 //! rule says. Without that admission, `Caller` refuses them, so a route without a rule is closed to them.
 
+mod fleet_rules;
+mod hosting_rules;
 mod objects;
 mod rules;
 
@@ -12,6 +14,7 @@ use axum::response::Response;
 use server_base::http::caller::{Caller, ScopesAdmitted};
 use server_base::http::openapi::BASE;
 use server_base::http::problem::ApiError;
+use server_base::http::request::Parameters;
 
 use super::Context;
 use objects::Object;
@@ -27,12 +30,15 @@ enum Rule {
     Own(Object),
     /// The handler filters its response and checks its request with `Caller::scope`.
     Filtered,
+    /// The same, and the query parameter `project` must be in the scope.
+    ByProject,
 }
 
 fn rule(method: &str, route: &str) -> Option<Rule> {
     let route = route.strip_prefix(BASE).unwrap_or(route);
     let applies = |methods: &str| methods.split(' ').any(|it| it == method);
-    rules::RULES.iter().find(|(methods, path, _)| *path == route && applies(methods)).map(|(.., rule)| *rule)
+    let mut all = [fleet_rules::RULES, hosting_rules::RULES, rules::RULES].into_iter().flatten();
+    all.find(|(methods, path, _)| *path == route && applies(methods)).map(|(.., rule)| *rule)
 }
 
 /// Whether a route, written as in the OpenAPI document, has a rule for callers that have a scope.
@@ -52,17 +58,30 @@ pub(super) async fn gate(
     if rule != Rule::Unscoped {
         parts.extensions.insert(ScopesAdmitted);
     }
-    if let Rule::Own(object) = rule {
-        require_own(&context, &mut parts, object).await?;
+    match rule {
+        Rule::Own(object) => {
+            let parameters = RawPathParams::from_request_parts(&mut parts, &()).await.ok();
+            let name = parameters.as_ref().and_then(|it| it.iter().next()).map_or("", |(_, value)| value);
+            require_own(&context, &mut parts, object, name).await?;
+        }
+        Rule::ByProject => {
+            if let Some(name) = Parameters::from_request_parts(&mut parts, &()).await?.get("project") {
+                require_own(&context, &mut parts, Object::Project, name).await?;
+            }
+        }
+        Rule::Unscoped | Rule::Open | Rule::Filtered => {}
     }
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-async fn require_own(context: &Context, parts: &mut Parts, object: Object) -> Result<(), ApiError> {
+async fn require_own(
+    context: &Context,
+    parts: &mut Parts,
+    object: Object,
+    name: &str,
+) -> Result<(), ApiError> {
     let caller = Caller::from_request_parts(parts, &context.base).await?;
     let Some(scope) = caller.scope() else { return Ok(()) };
-    let parameters = RawPathParams::from_request_parts(parts, &()).await.ok();
-    let name = parameters.as_ref().and_then(|it| it.iter().next()).map_or("", |(_, value)| value);
     if object.is_in(scope, name, context).await? {
         return Ok(());
     }

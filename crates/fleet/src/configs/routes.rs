@@ -11,6 +11,7 @@ mod pipelines;
 mod reach;
 mod rendered;
 mod rollouts;
+pub(crate) mod scope;
 pub(super) mod strategy;
 
 use server_base::http::problem::ApiError;
@@ -18,6 +19,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub(crate) use self::configs::config_name;
+pub(crate) use self::drafts::check_secrets;
 use super::ChangeError;
 use crate::context::Context;
 

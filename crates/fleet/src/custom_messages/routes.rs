@@ -42,7 +42,9 @@ async fn validate_config(
     LargeBody(request): LargeBody<ValidationRequest>,
 ) -> Result<Json<Validation>, ApiError> {
     caller.require(Role::Operator)?;
-    let agents = targets::resolve(&context.store, None, Some(request.selector.clone()), false).await?;
+    crate::configs::routes::check_secrets(&context, &caller, &request.files)?;
+    let agents =
+        targets::resolve(&context.store, &caller, None, Some(request.selector.clone()), false).await?;
     // The agent is given the secrets that the files reference.
     let entry = caller.entry("config.validate", "agents".to_owned());
     context.store.record_action(entry.with(None, Some(json!({ "selector": request.selector })))).await?;

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::credential::AgentDefaults;
-use model::{Credential, CredentialId, EnrolmentToken, LabelChange, Role};
+use model::{Credential, CredentialId, EnrolmentToken, LabelChange, Labels, Role};
 use serde_json::json;
 use server_base::clock;
 use server_base::clock::rfc3339;
@@ -32,10 +32,11 @@ const MAX_LIFE: u64 = 100 * 366 * 86_400;
     responses((status = OK, description = "All tokens, newest first.", body = AgentTokenList)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
 ) -> Result<Json<AgentTokenList>, ApiError> {
     context.store.touch_credentials(context.credentials.take_uses()).await?;
-    let tokens = context.store.credentials().await?;
+    let mut tokens = context.store.credentials().await?;
+    tokens.retain(|token| caller.sees_agent(&token.defaults.labels));
     Ok(Json(AgentTokenList { items: tokens.into_iter().map(token).collect() }))
 }
 
@@ -61,6 +62,7 @@ pub(super) async fn create(
         let detail = format!("the agent expiry must be between 1 second and {} days", MAX_LIFE / 86_400);
         return Err(ApiError::unprocessable(Some("agent_expiry_seconds".to_owned()), detail));
     }
+    let agent_labels = within(&context, &caller, agent_labels).await?;
     LabelChange::replacing(agent_labels.clone())
         .map_err(|error| ApiError::unprocessable(Some("agent_labels".to_owned()), error.to_string()))?;
     let text = server_base::random::bytes()
@@ -85,6 +87,19 @@ pub(super) async fn create(
         credential.id);
     let created = CreatedToken { item: token(credential).token, token: text.as_str().to_owned() };
     Ok((StatusCode::CREATED, Json(created)))
+}
+
+/// The labels of a new token, with those that put its agents in the caller's scope.
+async fn within(context: &Context, caller: &Caller, mut labels: Labels) -> Result<Labels, ApiError> {
+    let Some(scope) = caller.scope() else { return Ok(labels) };
+    if let Some(only) = scope.agents.first().filter(|_| scope.agents.len() == 1) {
+        labels = only.labels().clone().into_iter().chain(labels).collect();
+    }
+    let own = scope.agents.iter().find(|set| set.matches(&labels));
+    let own =
+        own.ok_or_else(|| crate::configs::routes::scope::outside(scope, "the token must give its agents"))?;
+    context.configs.fences(scope).await?.check(own.labels(), &labels)?;
+    Ok(labels)
 }
 
 /// Revokes an enrolment token and disconnects the agents enrolled with it (REVOKE-2). Requires the

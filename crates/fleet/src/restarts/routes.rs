@@ -43,7 +43,7 @@ async fn create(
         ));
     }
     let entry = caller.entry("agent.restart", "restart").with(None, Some(json!(new)));
-    let uids = targets::resolve(&context.store, new.agents, new.selector, false).await?;
+    let uids = targets::resolve(&context.store, &caller, new.agents, new.selector, false).await?;
     if uids.is_empty() {
         return Err(ApiError::not_found("no agents match"));
     }
@@ -61,11 +61,16 @@ async fn create(
     responses((status = OK, description = "The restart.", body = AgentRestart)))]
 async fn show(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<AgentRestart>, ApiError> {
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a restart is a number"))?;
-    let rows = context.store.restart(number).await?;
+    let mut rows = context.store.restart(number).await?;
+    if caller.scope().is_some() {
+        let labels = context.store.labels_of(rows.iter().map(|row| row.uid).collect()).await?;
+        let mut is_own = labels.iter().map(|(_, labels)| caller.sees_agent(labels));
+        rows.retain(|_| is_own.next() == Some(true));
+    }
     if rows.is_empty() {
         return Err(ApiError::not_found(format!("restart {id} not found")));
     }

@@ -40,12 +40,12 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 #[utoipa::path(get, path = "/failover", operation_id = "show_failover",
     tag = "hosts",
     responses((status = OK, description = "The timers and hosts.", body = Failover)))]
-async fn show_failover(State(context): State<Context>, _: Caller) -> Result<Json<Failover>, ApiError> {
+async fn show_failover(State(context): State<Context>, caller: Caller) -> Result<Json<Failover>, ApiError> {
     let live = &context.services.live;
     let monitor = live.monitor().clone();
     let timestamp = |at: Moment| clock::rfc3339(clock::now().after(at.since(live.now())));
     let hosts = context.store.hosts().await?.into_iter().filter_map(|host| {
-        let outage = monitor.outages().get(&host.id)?;
+        let outage = monitor.outages().get(&host.id).filter(|_| caller.sees_host(&host.labels))?;
         Some(HostOutage {
             id: host.id.to_string(),
             name: host.name,
@@ -184,12 +184,16 @@ async fn undrain_host(
     responses((status = OK, description = "The reasons.", body = ServicePlacement)))]
 async fn show_placement(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Json<ServicePlacement>, ApiError> {
     let (world, service) = one(&context, &project, &name).await?;
     let hosts = context.services.host_views(&Wanted::at_home(&world, true).everywhere()).await?;
-    Ok(Json(placement::explain(&world, &service, &hosts)))
+    let mut explained = placement::explain(&world, &service, &hosts);
+    explained
+        .refusals
+        .retain(|name, _| hosts.iter().any(|it| it.host.name == *name && caller.sees_host(&it.host.labels)));
+    Ok(Json(explained))
 }
 
 /// Shows a host's resource usage over time.

@@ -56,8 +56,9 @@ impl Needed {
 
 impl Services {
     /// Reads a deploy request, and lists the images that its `build:` sections describe, each once.
-    pub(crate) async fn read_with_builds(
+    pub(super) async fn read_with_builds(
         &self,
+        scope: Option<&model::Scope>,
         project: &str,
         body: &DeployRequest,
     ) -> Result<(Wish, Vec<Needed>), DeployError> {
@@ -73,7 +74,8 @@ impl Services {
         if compose.services.iter().all(|it| it.build.is_none()) {
             return Ok((wish, all));
         }
-        let fleet = self.fleet(project, compose.builder.host.clone()).await?;
+        let mut fleet = self.fleet(project, compose.builder.host.clone()).await?;
+        fleet.hosts.retain(|(host, _)| scope.is_none_or(|it| it.allows_placement(&host.labels)));
         let (services, registry) = (compose.services.clone(), compose.builder.registry.as_deref());
         for service in &mut compose.services {
             let Some(build) = service.build.take() else { continue };

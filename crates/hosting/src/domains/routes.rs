@@ -48,9 +48,11 @@ fn unknown(name: &str) -> ApiError {
 /// Lists domains with the state of their certificates.
 #[utoipa::path(get, path = "/domains", operation_id = "list_domains", tag = "ingress",
     responses((status = OK, description = "By name and path.", body = DomainList)))]
-async fn list(State(context): State<Context>, _: Caller) -> Result<Json<DomainList>, ApiError> {
+async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
-    Ok(Json(DomainList { items: views::domains(&snapshot, &context.services.ingress.outdated(&snapshot)) }))
+    let mut items = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot));
+    items.retain(|it| caller.sees_project(&it.project));
+    Ok(Json(DomainList { items }))
 }
 
 /// Adds a domain to a service. Later deployments keep it. For operators.
@@ -88,6 +90,11 @@ pub(super) async fn add_domain(
         .with(None, Some(json!({"service": owner, "domain": new})));
     let decide = |rows: &IngressRows| {
         let claims = rows.domains.claims();
+        if let Some(why) =
+            caller.scope().and_then(|scope| crate::context::scope::domain_refusal(scope, &claims, &new))
+        {
+            return Err(ApiError::conflict(why));
+        }
         if let Some(other) = claims.iter().find(|it| it.domain.key() == new.key()) {
             return Err(ApiError::conflict(format!("domain {new} is already used by {}", other.owner())));
         }

@@ -43,7 +43,15 @@ impl Principal {
         }
     }
 
-    /// Operators pull anything; a host pulls what it is to run or build with.
+    /// Whether a repository is in a user's scope. What a host may do is decided for each image.
+    pub(super) fn sees(&self, repository: &str) -> bool {
+        match self {
+            Self::User(caller) => sees_repository(caller, repository),
+            Self::Host(_) => true,
+        }
+    }
+
+    /// Operators pull anything in their scope; a host pulls what it is to run or build with.
     pub(super) async fn require_pull(
         &self,
         context: &Context,
@@ -51,7 +59,20 @@ impl Principal {
         reference: &str,
     ) -> Result<(), Error> {
         match self {
-            Self::User(caller) => Ok(caller.require(Role::Operator)?),
+            Self::User(caller) => {
+                caller.require(Role::Operator)?;
+                // Repositories share their blobs, so the name alone does not decide about a digest.
+                let is_limited = caller.scope().is_some() && reference.contains(':');
+                if is_limited
+                    && !context.store.image_contents(repository.to_owned(), None).await?.contains(reference)
+                {
+                    return Err(Error::unknown(
+                        "BLOB_UNKNOWN",
+                        format!("{reference:.80} not found in {repository}"),
+                    ));
+                }
+                Ok(())
+            }
             Self::Host(host) if super::pull::allows(context, &host.id, repository, reference).await? => {
                 Ok(())
             }
@@ -71,7 +92,7 @@ impl Principal {
         }
     }
 
-    /// Operators push anywhere; a host pushes to the repository that it is building.
+    /// Operators push anywhere in their scope; a host pushes to the repository that it is building.
     pub(super) async fn require_push(&self, context: &Context, repository: &str) -> Result<(), Error> {
         match self {
             Self::User(caller) => Ok(caller.require(Role::Operator)?),
@@ -93,6 +114,10 @@ impl Principal {
             }
         }
     }
+}
+
+pub(super) fn sees_repository(caller: &Caller, repository: &str) -> bool {
+    caller.scope().is_none_or(|scope| scope.allows_repository(repository))
 }
 
 fn basic(parts: &Parts) -> Option<(String, String)> {

@@ -52,6 +52,11 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
         let message = "a repository name has lowercase letters, digits and separators, such as shop/web";
         return Err(Error::invalid("NAME_INVALID", message));
     }
+    if !principal.sees(name) {
+        return Err(Error::denied(format!(
+            "{name} is outside your scope; name images PROJECT/NAME, with a project of yours"
+        )));
+    }
     if !reads || kind == UPLOADS {
         principal.require_push(context, name).await?;
     } else if kind != "tags" {
@@ -117,6 +122,7 @@ async fn list(
     principal.require_list()?;
     let names = context.store.registry_names(repository.map(str::to_owned)).await?;
     let mut names = names.ok_or_else(|| Error::unknown("NAME_UNKNOWN", "repository not found"))?;
+    names.retain(|name| repository.is_some() || principal.sees(name));
     names.retain(|name| query.get("last").is_none_or(|last| name.as_str() > last));
     let limit = query.parse("n", "a number", |text| text.parse().ok())?.unwrap_or(usize::MAX);
     let has_more = names.len() > limit;

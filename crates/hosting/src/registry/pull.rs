@@ -72,7 +72,7 @@ async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Resu
 }
 
 /// Whether a word of `text` is the repository, alone or after a registry or a variable.
-fn names(text: &str, repository: &str) -> bool {
+pub(crate) fn names(text: &str, repository: &str) -> bool {
     let mut words = text.split(|c: char| c.is_whitespace() || "\"'=,".contains(c));
     words.any(|word| {
         let word = word.trim_start_matches("docker-image://");

@@ -17,6 +17,7 @@ use store::hosting::registry::Keep;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::auth::sees_repository;
 use super::manifests::joined;
 use crate::Context;
 
@@ -27,7 +28,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 /// Lists the images in the built-in registry.
 #[utoipa::path(get, path = "/images", operation_id = "list_images", tag = "services",
     responses((status = OK, description = "The images.", body = ImageList)))]
-async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ImageList>, ApiError> {
+async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<ImageList>, ApiError> {
     let catalog = context.store.registry_catalog().await?;
     let children: BTreeSet<_> = catalog
         .manifests
@@ -38,6 +39,11 @@ async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ImageLis
     shown.retain(|((name, digest), it)| {
         !it.tags.is_empty() || !it.releases.is_empty() || !children.contains(&(name, digest))
     });
+    shown.retain(|((name, _), _)| sees_repository(&caller, name));
+    let size_bytes = match caller.scope() {
+        Some(_) => shown.iter().map(|(key, _)| catalog.size_of(key)).sum(),
+        None => catalog.blobs.values().map(|(size, _)| size).sum(),
+    };
     shown.sort_by_key(|((name, _), it)| (name, -it.pushed_at));
     let items = shown.into_iter().map(|(key, it)| Image {
         repository: key.0.clone(),
@@ -46,13 +52,14 @@ async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ImageLis
         size_bytes: catalog.size_of(key),
         pushed_by: it.pushed_by.clone(),
         pushed_at: clock::rfc3339(UnixMillis(it.pushed_at)),
-        releases: it.releases.iter().map(|it| it.release.clone()).collect(),
+        releases: it
+            .releases
+            .iter()
+            .map(|it| it.release.clone())
+            .filter(|it| caller.sees_project(it.split('/').next().unwrap_or_default()))
+            .collect(),
     });
-    Ok(Json(ImageList {
-        address: super::address(&context).to_owned(),
-        size_bytes: catalog.blobs.values().map(|(size, _)| size).sum(),
-        items: items.collect(),
-    }))
+    Ok(Json(ImageList { address: super::address(&context).to_owned(), size_bytes, items: items.collect() }))
 }
 
 /// Deletes a tag, or a manifest with its tags, unless a release needs it. Requires the operator role.
@@ -86,6 +93,9 @@ pub(super) async fn delete_reference(
     reference: &str,
 ) -> Result<(), ApiError> {
     let image = joined(name, reference);
+    if !sees_repository(caller, name) {
+        return Err(ApiError::not_found(format!("image {image} not found")));
+    }
     let entry = caller.entry("image.delete", format!("image/{image}"));
     match context.store.delete_image(name.to_owned(), reference.to_owned(), entry).await {
         Ok(users) if users.is_empty() => Ok(()),

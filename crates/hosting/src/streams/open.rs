@@ -85,11 +85,10 @@ impl Client {
             }
             Some(true) => {}
         }
-        let host_access = world.release_of(replica).is_some_and(|release| {
-            let capabilities =
-                host_proto::desired::host_capabilities(&release.spec.container.security.cap_add);
-            release.spec.host_access || !capabilities.is_empty()
-        });
+        let host_access = world.release_of(replica).is_some_and(crate::context::scope::has_host_access);
+        if host_access {
+            checked(caller.require_unscoped("entering a service with host access")).await?;
+        }
         if host_access && !allowed {
             let text =
                 format!("{project}/{name} has host access, so entering it gives access to host {host}");

@@ -155,6 +155,7 @@ async fn revoked(client: &Client) {
     let mut less_access = client.context.less_access.subscribe();
     loop {
         match Access::of(&client.context.store, client.caller.presented(), clock::now()).await {
+            Ok(Some(access)) if access.scope() != client.caller.scope() => return,
             Ok(Some(Access::Person(session))) if session.role >= Role::Operator => {}
             Ok(Some(Access::Program(access))) if access.role >= Role::Operator => {}
             // A busy database revokes nothing.

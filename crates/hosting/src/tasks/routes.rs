@@ -46,6 +46,7 @@ async fn list(
     let filter = TaskFilter {
         kinds: kinds.unwrap_or_default(),
         project,
+        scope: caller.scope().cloned(),
         service,
         name,
         before,

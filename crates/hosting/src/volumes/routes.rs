@@ -45,6 +45,17 @@ pub(super) async fn find<R: Record>(context: &Context, noun: &str, id: &str) -> 
     context.store.record(id).await?.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
 }
 
+/// The same for a caller. A record outside its scope looks absent.
+async fn find_for<R: Record>(
+    context: &Context,
+    caller: &Caller,
+    noun: &str,
+    id: &str,
+) -> Result<R, ApiError> {
+    let found = context.store.record::<R>(id).await?.filter(|it| caller.sees_project(it.project()));
+    found.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
+}
+
 /// A backup as a caller may see it: commands and their output need the operator role.
 fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
     let mut view = backup.view();
@@ -101,7 +112,7 @@ async fn list(
         None => worlds(&context).await?,
     };
     let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
-    for world in worlds.iter().filter(|it| !it.volumes.is_empty()) {
+    for world in worlds.iter().filter(|it| !it.volumes.is_empty() && caller.sees_project(&it.project.name)) {
         let filter = Filter::Project(Some(world.project.name.clone()));
         let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
         let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;

@@ -38,6 +38,9 @@ pub struct Placement {
     /// Only on hosts that this selector matches: a text that [`crate::Selector::parse`] takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
+    /// Only on hosts that have one of these sets of labels: the scope of whoever deployed it. Empty: no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scope: Vec<crate::scope::LabelSet>,
     /// Over what replicas are spread; none: the hosts that the project is on come first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Spread>,

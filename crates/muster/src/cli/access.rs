@@ -20,7 +20,7 @@ pub(crate) enum UsersVerb {
     List(UsersList),
     /// Create a user; without --password-stdin, generate a password and print it once
     Create(UsersCreate),
-    /// Change a user's role or password, or enable or disable the user
+    /// Change a user's role, scope or password, or enable or disable the user
     Set(UsersSet),
     /// List the enrolment tokens, hosts, users and other access that a user created
     Access(UsersAccess),
@@ -50,6 +50,34 @@ impl Role {
     }
 }
 
+/// The flags that limit a role to a scope.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Scope")]
+pub(crate) struct ScopeFlags {
+    /// Limit the role to this project, or to a prefix such as 'shop-*' (repeatable)
+    #[arg(long, value_name = "NAME")]
+    project: Vec<String>,
+    /// Limit the role, and where its projects run, to hosts with these labels (repeatable)
+    #[arg(long, value_name = "LABELS")]
+    host_selector: Vec<String>,
+    /// Limit the role to agents with these labels, such as team=shop,env=prod (repeatable)
+    #[arg(long, value_name = "LABELS")]
+    selector: Vec<String>,
+    /// Limit the role to this configuration, or to a prefix such as 'shop-*' (repeatable)
+    #[arg(long, value_name = "NAME")]
+    config: Vec<String>,
+}
+
+impl ScopeFlags {
+    /// The scope; `None` without any of the flags.
+    pub(crate) fn scope(self) -> Option<api::scopes::Scope> {
+        let mut scope = api::scopes::Scope::default();
+        (scope.projects, scope.hosts) = (self.project, self.host_selector);
+        (scope.agents, scope.configs) = (self.selector, self.config);
+        Some(scope).filter(|it| *it != api::scopes::Scope::default())
+    }
+}
+
 /// `muster users list`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UsersList {
@@ -74,12 +102,14 @@ pub(crate) struct UsersCreate {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) connection: Connection,
+    #[command(flatten)]
+    pub(crate) scope: ScopeFlags,
 }
 
 /// `muster users set`.
 #[derive(Debug, Clone, Args)]
 #[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
-    .args(["role", "disable", "enable", "new_password", "password_stdin"])))]
+    .args(["unscoped", "project", "host_selector", "selector", "config", "role", "disable", "enable", "new_password", "password_stdin"])))]
 pub(crate) struct UsersSet {
     /// Username
     #[arg(add = names(Noun::User))]
@@ -87,6 +117,9 @@ pub(crate) struct UsersSet {
     /// User role
     #[arg(long, value_enum)]
     pub(crate) role: Option<Role>,
+    /// Remove the user's scope, so that the role applies everywhere
+    #[arg(long, conflicts_with = "ScopeFlags")]
+    pub(crate) unscoped: bool,
     /// Disable the user: block login, end sessions and reject their API tokens
     #[arg(long, conflicts_with = "enable")]
     pub(crate) disable: bool,
@@ -103,6 +136,8 @@ pub(crate) struct UsersSet {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) connection: Connection,
+    #[command(flatten)]
+    pub(crate) scope: ScopeFlags,
 }
 
 /// `muster users access`.
@@ -172,6 +207,8 @@ pub(crate) struct ApiTokensCreate {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) connection: Connection,
+    #[command(flatten)]
+    pub(crate) scope: ScopeFlags,
 }
 
 /// `muster api-tokens revoke`.

@@ -1,9 +1,10 @@
 //! `muster api-tokens`.
 
-use api::api_tokens::{ApiToken, NewApiToken};
+use api::scopes::{NewScopedApiToken, ScopedApiToken};
 
 use super::consent::confirm;
 use super::runtime;
+use super::users::scope_text;
 use crate::cli::Global;
 use crate::cli::access::{ApiTokensArgs, ApiTokensCreate, ApiTokensList, ApiTokensRevoke, ApiTokensVerb};
 use crate::context::client;
@@ -21,17 +22,17 @@ pub(crate) fn api_tokens(args: ApiTokensArgs, global: &Global) -> Result<(), Fai
 }
 
 async fn list(args: ApiTokensList, global: &Global) -> Result<(), Failure> {
-    let tokens = client(&args.connection, global)?.api_tokens().await?;
+    let tokens = client(&args.connection, global)?.scoped_api_tokens().await?;
     let table = || {
-        let head = ["id", "label", "role", "owner", "state", "created", "expires", "last used"];
+        let head = ["id", "label", "role", "owner", "state", "created", "expires", "last used", "scope"];
         output::table(&head, tokens.items.iter().map(row))
     };
     output::value(args.output.format, &tokens, table, || {
-        tokens.items.iter().map(|token| token.id.clone()).collect()
+        tokens.items.iter().map(|token| token.item.id.clone()).collect()
     })
 }
 
-fn row(token: &ApiToken) -> Vec<String> {
+fn row(ScopedApiToken { item: token, scope, .. }: &ScopedApiToken) -> Vec<String> {
     let or_never = |text: &Option<String>| text.clone().unwrap_or_else(|| "never".to_owned());
     vec![
         token.id.clone(),
@@ -42,21 +43,24 @@ fn row(token: &ApiToken) -> Vec<String> {
         token.created_at.clone(),
         or_never(&token.expires_at),
         or_never(&token.last_used_at),
+        scope.as_ref().map_or_else(|| "as its owner".to_owned(), |it| scope_text(Some(it))),
     ]
 }
 
 async fn create(args: ApiTokensCreate, global: &Global) -> Result<(), Failure> {
-    let ApiTokensCreate { label, role, expires, output, connection } = args;
-    let new = NewApiToken { label, role: role.as_str().to_owned(), expires_in: expires };
-    let created = client(&connection, global)?.create_api_token(&new).await?;
+    let ApiTokensCreate { label, role, expires, output, connection, scope } = args;
+    let mut new = NewScopedApiToken::default();
+    (new.label, new.role, new.expires_in, new.scope) =
+        (label, role.as_str().to_owned(), expires, scope.scope());
+    let created = client(&connection, global)?.create_scoped_api_token(&new).await?;
     let table = || {
         format!(
             "{}\nThis token ({}, id {}, {}) is shown once. Set MUSTER_TOKEN for the CLI, or send it as: \
              Authorization: Bearer <token>",
             created.token,
-            safe(&created.item.label),
-            created.item.id,
-            created.item.role
+            safe(&created.item.item.label),
+            created.item.item.id,
+            created.item.item.role
         )
     };
     output::value(output.format, &created, table, || vec![created.token.clone()])

@@ -2,8 +2,9 @@
 
 use std::io::{self, IsTerminal};
 
+use api::scopes::{NewScopedAccount, Scope, ScopedAccount, ScopedAccountChange};
 use api::session::PasswordChange;
-use api::users::{Account, AccountChange, CreatedAccess, NewAccount, NewPassword};
+use api::users::{CreatedAccess, NewPassword};
 
 use super::consent::confirm;
 use super::runtime;
@@ -28,25 +29,33 @@ pub(crate) fn users(args: UsersArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn list(args: UsersList, global: &Global) -> Result<(), Failure> {
-    let users = client(&args.connection, global)?.users().await?;
+    let users = client(&args.connection, global)?.scoped_users().await?;
     let table = || {
-        let row = |user: &Account| {
+        let row = |ScopedAccount { account: user, scope, .. }: &ScopedAccount| {
             let state = if user.disabled { "disabled" } else { "active" };
-            vec![safe(&user.name), user.role.clone(), state.to_owned(), user.created_at.clone()]
+            vec![
+                safe(&user.name),
+                user.role.clone(),
+                state.to_owned(),
+                user.created_at.clone(),
+                scope_text(scope.as_ref()),
+            ]
         };
-        output::table(&["name", "role", "state", "created"], users.items.iter().map(row))
+        output::table(&["name", "role", "state", "created", "scope"], users.items.iter().map(row))
     };
     output::value(args.output.format, &users, table, || {
-        users.items.iter().map(|user| user.name.clone()).collect()
+        users.items.iter().map(|user| user.account.name.clone()).collect()
     })
 }
 
 async fn create(args: UsersCreate, global: &Global) -> Result<(), Failure> {
     let password = args.password_stdin.then(|| lines(1)).transpose()?;
     let password = password.and_then(|mut lines| lines.pop());
-    let new = NewAccount { name: args.name, role: args.role.as_str().to_owned(), password };
-    let made = client(&args.connection, global)?.create_user(&new).await?;
-    output::value(args.output.format, &made, || told(&made, "created"), || vec![made.name.clone()])
+    let mut new = NewScopedAccount::default();
+    (new.name, new.role) = (args.name, args.role.as_str().to_owned());
+    (new.password, new.scope) = (password, args.scope.scope());
+    let made = client(&args.connection, global)?.create_scoped_user(&new).await?;
+    output::value(args.output.format, &made, || told(&made, "created"), || vec![made.account.name.clone()])
 }
 
 async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
@@ -55,19 +64,29 @@ async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
         (_, true) => lines(1)?.pop().map(NewPassword::Is),
         _ => None,
     };
-    let change = AccountChange {
-        role: args.role.map(|role| role.as_str().to_owned()),
-        disabled: (args.disable || args.enable).then_some(args.disable),
-        password,
-    };
-    let changed = client(&args.connection, global)?.change_user(&args.name, &change).await?;
-    output::value(args.output.format, &changed, || told(&changed, "updated"), || vec![changed.name.clone()])
+    let mut change = ScopedAccountChange::default();
+    change.role = args.role.map(|role| role.as_str().to_owned());
+    change.disabled = (args.disable || args.enable).then_some(args.disable);
+    (change.password, change.scope, change.unscoped) = (password, args.scope.scope(), args.unscoped);
+    let changed = client(&args.connection, global)?.change_scoped_user(&args.name, &change).await?;
+    output::value(
+        args.output.format,
+        &changed,
+        || told(&changed, "updated"),
+        || vec![changed.account.name.clone()],
+    )
+}
+
+/// Where a role applies.
+pub(super) fn scope_text(scope: Option<&Scope>) -> String {
+    scope.map_or_else(|| "everywhere".to_owned(), |scope| safe(&scope.to_string()))
 }
 
 /// A user in words, with a password that was made for it.
-fn told(user: &Account, what: &str) -> String {
+fn told(ScopedAccount { account: user, scope, .. }: &ScopedAccount, what: &str) -> String {
+    let scope = scope.as_ref().map(|it| format!(" of {}", scope_text(Some(it)))).unwrap_or_default();
     let state = if user.disabled { ", disabled" } else { "" };
-    let line = format!("User {} {what} ({}{state}).", safe(&user.name), user.role);
+    let line = format!("User {} {what} ({}{scope}{state}).", safe(&user.name), user.role);
     match &user.password {
         Some(password) => format!("{line}\npassword  {password}\nThis password is shown once."),
         None => line,

@@ -10,7 +10,9 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use super::filter::Filter;
 use crate::auth::{Access, Presented};
 use crate::clock;
 use crate::events::{EventId, Next};
@@ -20,7 +22,7 @@ use crate::http::problem::ApiError;
 use crate::http::streams::Stream;
 use crate::tasks::stopped;
 
-/// A comment is sent when nothing else was for so long, so that both ends notice a dead connection; the session is
+/// A comment is sent this often, so that both ends notice a dead connection; the session is
 /// looked at as often.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -44,8 +46,23 @@ pub(crate) async fn follow(
     };
     let (stopping, less_access) = (context.stopping.clone(), context.less_access.subscribe());
     let presented = caller.presented().clone();
-    let follower =
-        Follower { context, newest, stopping, less_access, after, presented, is_new: true, _permit: permit };
+    let filter = match caller.scope() {
+        Some(scope) => Some(Filter::new(&context.store, scope).await?),
+        None => None,
+    };
+    let check_at = Instant::now() + KEEP_ALIVE;
+    let follower = Follower {
+        context,
+        newest,
+        stopping,
+        less_access,
+        after,
+        presented,
+        filter,
+        check_at,
+        is_new: true,
+        _permit: permit,
+    };
     let mut response = Sse::new(events(follower)).into_response();
     // Proxies that buffer would turn a live stream into a late one.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
@@ -60,6 +77,9 @@ struct Follower {
     less_access: watch::Receiver<u64>,
     after: EventId,
     presented: Presented,
+    filter: Option<Filter>,
+    /// When the credential is looked at next, however busy the stream is.
+    check_at: Instant,
     is_new: bool,
     _permit: Stream,
 }
@@ -81,52 +101,50 @@ impl Follower {
         loop {
             self.newest.borrow_and_update();
             if let Some(next) = self.context.hub.next(self.after) {
-                return Some(self.tell(next));
+                let (Next::Agents(id, _) | Next::Assignments(id, _) | Next::Named(id, ..) | Next::Reset(id)) =
+                    &next;
+                self.after = *id;
+                let Some(filter) = &mut self.filter else { return Some(tell(next)) };
+                match filter.apply(&self.context.store, next).await.ok()? {
+                    Some(next) => return Some(tell(next)),
+                    None => continue,
+                }
             }
             tokio::select! {
                 changed = self.newest.changed() => changed.ok()?,
                 () = stopped(&mut self.stopping) => return None,
                 _ = self.less_access.changed() => self.is_still_open().await.then_some(())?,
-                () = tokio::time::sleep(KEEP_ALIVE) => {
+                () = tokio::time::sleep_until(self.check_at) => {
+                    self.check_at = Instant::now() + KEEP_ALIVE;
                     return self.is_still_open().await.then(|| Event::default().comment("keep-alive"));
                 }
             }
         }
     }
 
-    /// Whether what the client showed still opens anything. A login that was reset at the machine, by another
+    /// Whether what the client showed still opens the same scope. A login that was reset at the machine, by another
     /// process, is noticed with the next sign of life.
     async fn is_still_open(&self) -> bool {
         let access = Access::of(&self.context.store, &self.presented, clock::now()).await;
-        access.is_ok_and(|access| access.is_some())
+        let scope = self.filter.as_ref().map(|filter| &filter.scope);
+        access.is_ok_and(|access| access.is_some_and(|access| access.scope() == scope))
     }
+}
 
-    fn tell(&mut self, next: Next) -> Event {
-        match next {
-            Next::Agents(id, uids) => {
-                self.after = id;
-                let uids: Vec<String> = uids.iter().map(ToString::to_string).collect();
-                Event::default().event("agents").id(id.to_string()).data(json!({ "uids": uids }).to_string())
-            }
-            Next::Assignments(id, ids) => {
-                self.after = id;
-                let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-                Event::default()
-                    .event("assignments")
-                    .id(id.to_string())
-                    .data(json!({ "ids": ids }).to_string())
-            }
-            Next::Named(id, noun, names) => {
-                self.after = id;
-                Event::default()
-                    .event(noun.as_str())
-                    .id(id.to_string())
-                    .data(json!({ "names": *names }).to_string())
-            }
-            Next::Reset(id) => {
-                self.after = id;
-                Event::default().event("reset").id(id.to_string()).data("{}")
-            }
+fn tell(next: Next) -> Event {
+    match next {
+        Next::Agents(id, uids) => {
+            let uids: Vec<String> = uids.iter().map(ToString::to_string).collect();
+            Event::default().event("agents").id(id.to_string()).data(json!({ "uids": uids }).to_string())
         }
+        Next::Assignments(id, ids) => {
+            let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+            Event::default().event("assignments").id(id.to_string()).data(json!({ "ids": ids }).to_string())
+        }
+        Next::Named(id, noun, names) => Event::default()
+            .event(noun.as_str())
+            .id(id.to_string())
+            .data(json!({ "names": *names }).to_string()),
+        Next::Reset(id) => Event::default().event("reset").id(id.to_string()).data("{}"),
     }
 }

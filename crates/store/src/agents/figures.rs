@@ -1,5 +1,7 @@
 //! Figures about all agents: what they run, and what they say of themselves.
 
+mod scoped;
+
 use std::collections::HashMap;
 
 use crate::error::StoreError;

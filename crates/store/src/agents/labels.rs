@@ -1,5 +1,6 @@
 //! Labels of agents. A label is in the index of attributes as one more value of its key, so that one index answers
-//! selectors over both; a row of the index goes when neither the label nor an attribute holds it any more.
+//! selectors over both; a row of the index goes when neither the label nor an attribute holds it any more. A second
+//! row, under the negated number of the key, holds only labels: scopes and `label:` requirements read that one.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -227,9 +228,10 @@ fn write(
                     db.conn.prepare_cached("DELETE FROM agent_label WHERE uid = ?1 AND key = ?2")?;
                 delete.submit((uid.as_bytes(), key))?;
             }
+            let key_id = db.caches.key_id(db.conn, key)?;
+            db.pending.index.remove(-key_id, value, id);
             if said.binary_search(&(key.as_str(), Cow::Borrowed(value.as_str()))).is_err() {
-                let key = db.caches.key_id(db.conn, key)?;
-                db.pending.index.remove(key, value, id);
+                db.pending.index.remove(key_id, value, id);
             }
         }
     }
@@ -241,6 +243,7 @@ fn write(
         put.submit((uid.as_bytes(), key, value))?;
         let key = db.caches.key_id(db.conn, key)?;
         db.pending.index.add(key, value, id);
+        db.pending.index.add(-key, value, id);
     }
     Ok(())
 }

@@ -40,7 +40,8 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
     let live = Live::load(&transaction)?;
-    let (selected, last_id) = (Selected::of(&transaction, &query.selector)?, last_id(&transaction)?);
+    let selected = Selected::within(&transaction, &query.selector, query.scope.as_ref())?;
+    let last_id = last_id(&transaction)?;
     let condition = Condition::of(&live, query);
     let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();
     let (total, mut places) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
@@ -76,7 +77,7 @@ fn summaries(
 }
 
 /// The highest agent id, which is about their number.
-fn last_id(conn: &Connection) -> Result<usize, StoreError> {
+pub(super) fn last_id(conn: &Connection) -> Result<usize, StoreError> {
     let id: i64 = conn.query_row("SELECT coalesce(max(id), 0) FROM agent", [], |row| row.get(0))?;
     Ok(usize::try_from(id).unwrap_or(0))
 }
@@ -219,7 +220,7 @@ pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
 }
 
 /// Whether a row's session lasts.
-fn connected(live: &Live) -> String {
+pub(super) fn connected(live: &Live) -> String {
     format!("a.disconnected_at IS NULL AND a.owner_epoch IN {live}")
 }
 

@@ -21,8 +21,11 @@ use crate::writer::Db;
 
 /// The setting that says from which row on the index may be incomplete.
 const UNINDEXED: &str = "unindexed_from";
+/// The setting that says that the index lacks the rows that hold only labels.
+const LABELS_UNINDEXED: &str = "labels_unindexed";
 /// Agents after which the index is brought up to date although more are coming.
 const MAX_AGENTS: usize = 4_000;
+const HAS_SETTING: &str = "SELECT 1 FROM setting WHERE name = ?1";
 /// How long it may be behind.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
@@ -51,7 +54,10 @@ impl Pending {
                 row.get::<_, String>(0)
             })
             .optional()?;
-        let Some(from) = from else { return Ok(Self::default()) };
+        let lacks_labels = conn.prepare_cached(HAS_SETTING)?.exists([LABELS_UNINDEXED])?;
+        let Some(from) = from.or(lacks_labels.then(|| i64::MAX.to_string())) else {
+            return Ok(Self::default());
+        };
         let from = from.parse().map_err(|_| StoreError::Corrupt("index watermark"))?;
         Ok(Self { unindexed: Some((from, Instant::now())), is_lost: true, ..Self::default() })
     }
@@ -118,10 +124,13 @@ impl Pending {
         let mut select = db.conn.prepare_cached(
             "SELECT a.id, l.key, l.value FROM agent a JOIN agent_label l ON l.uid = a.uid WHERE a.id >= ?1",
         )?;
-        let mut rows = select.query([from])?;
+        let lacks_labels = db.statements.delete_setting.get()?.execute([LABELS_UNINDEXED])? > 0;
+        let mut rows = select.query([if lacks_labels { 0 } else { from }])?;
         while let Some(row) = rows.next()? {
             let key = db.caches.key_id(db.conn, &row.get::<_, String>(1)?)?;
-            self.index.add(key, &row.get::<_, String>(2)?, row.get(0)?);
+            let (value, id) = (row.get::<_, String>(2)?, row.get(0)?);
+            self.index.add(key, &value, id);
+            self.index.add(-key, &value, id);
         }
         Ok(())
     }

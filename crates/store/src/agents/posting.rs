@@ -94,6 +94,11 @@ impl Chunk {
         })
     }
 
+    /// The members' row numbers, given the chunk's number.
+    pub(super) fn members(&self, number: i64) -> impl Iterator<Item = i64> {
+        self.offsets().map(move |offset| number * CHUNK + offset)
+    }
+
     fn combine(&mut self, other: &Self, with: impl Fn(u64, u64) -> u64) {
         self.0.iter_mut().zip(other.0.iter()).for_each(|(own, other)| *own = with(*own, *other));
     }
@@ -157,7 +162,7 @@ impl IdSet {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = i64> {
-        self.0.iter().flat_map(|(number, chunk)| chunk.offsets().map(move |offset| number * CHUNK + offset))
+        self.0.iter().flat_map(|(number, chunk)| chunk.members(*number))
     }
 }
 

@@ -1,14 +1,21 @@
 //! What a list of agents can be asked for. How it becomes SQL: `list`.
 
-use model::{AgentSummary, AssignmentId, ConfigState, ConnectionState, Selector, Slot};
+use std::collections::{BTreeMap, HashMap};
+
+use model::{AgentSummary, AssignmentId, ConfigState, ConnectionState, Scope, Selector, Slot};
+
+use opamp_proto::InstanceUid;
 
 use super::cursor::Cursor;
+use super::figures::VersionCount;
 
 /// A question for a page of agents.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentQuery {
     /// Requirements on their attributes.
     pub selector: Selector,
+    /// Only agents in this scope.
+    pub scope: Option<Scope>,
     /// Text that occurs in the name, host, instance id, instance_uid or version, whatever the case.
     pub text: Option<String>,
     /// Only agents in this state.
@@ -45,6 +52,7 @@ impl Default for AgentQuery {
     fn default() -> Self {
         Self {
             selector: Selector::everything(),
+            scope: None,
             text: None,
             state: None,
             health: None,
@@ -149,4 +157,17 @@ pub struct AgentCounts {
     pub total: u64,
     /// Not in any of the numbers above: replaced by others.
     pub replaced: u64,
+}
+
+/// What an overview shows. Replaced agents are left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Figures {
+    /// By connection state and health.
+    pub agents: AgentCounts,
+    /// By the state of their configuration.
+    pub configs: HashMap<ConfigState, u64>,
+    /// The most frequent first.
+    pub versions: Vec<VersionCount>,
+    /// For each reason why a configuration failed: the number of agents, and one of them.
+    pub failures: BTreeMap<String, (u64, InstanceUid)>,
 }

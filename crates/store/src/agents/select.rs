@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use model::Selector;
-use model::selector::{Requirement, Test};
+use model::selector::{LABEL_PREFIX, Requirement, Test};
+use model::{Scope, Selector};
 
 use super::attributes::index_value;
 use super::posting::{Chunk, IdSet};
@@ -20,9 +20,36 @@ pub(super) enum Selected {
 
 impl Selected {
     pub(super) fn of(conn: &Connection, selector: &Selector) -> Result<Self, StoreError> {
+        Self::meeting(conn, selector.requirements())
+    }
+
+    /// The agents of a selector that are in a scope.
+    pub(super) fn within(
+        conn: &Connection,
+        selector: &Selector,
+        scope: Option<&Scope>,
+    ) -> Result<Self, StoreError> {
+        let selected = Self::of(conn, selector)?;
+        let Some(scope) = scope else { return Ok(selected) };
+        let mut allowed = IdSet::default();
+        for set in &scope.agents {
+            match Self::meeting(conn, &set.requirements().collect::<Vec<_>>())? {
+                Self::Only(ids) => allowed.union(ids),
+                // The set without labels.
+                Self::AllBut(_) => return Ok(selected),
+            }
+        }
+        match &selected {
+            Self::Only(ids) => allowed.intersect(ids),
+            Self::AllBut(ids) => allowed.subtract(ids),
+        }
+        Ok(Self::Only(allowed))
+    }
+
+    fn meeting(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
         let mut only: Option<IdSet> = None;
         let mut but = IdSet::default();
-        for requirement in selector.requirements() {
+        for requirement in requirements {
             let (is_wanted, found) = agents_with(conn, requirement)?;
             if !is_wanted {
                 but.union(found);
@@ -65,7 +92,9 @@ fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, Id
     };
     let mut found = IdSet::default();
     let mut select_key = conn.prepare_cached("SELECT id FROM attribute_key WHERE name = ?1")?;
-    let key = select_key.query_row([requirement.key()], |row| row.get::<_, i64>(0)).optional()?;
+    let (name, sign) =
+        requirement.key().strip_prefix(LABEL_PREFIX).map_or((requirement.key(), 1), |it| (it, -1));
+    let key = select_key.query_row([name], |row| row.get::<_, i64>(0)).optional()?.map(|key| sign * key);
     let Some(key) = key else { return Ok((is_wanted, found)) };
     if values.is_empty() {
         let mut all = conn.prepare_cached("SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1")?;

@@ -1,6 +1,6 @@
 //! Finds the agents of a selector or of an enrolment token.
 
-use model::{Attributes, CredentialId, Selector};
+use model::{Attributes, CredentialId, Scope, Selector};
 use opamp_proto::InstanceUid;
 
 use super::select::Selected;
@@ -32,14 +32,15 @@ impl Store {
         .await
     }
 
-    /// The agents that match, with or without those that were replaced.
+    /// The agents that match within a scope, with or without those that were replaced.
     pub async fn target_agents(
         &self,
         selector: Selector,
+        scope: Option<Scope>,
         replaced: bool,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.read_snapshot(move |reader| {
-            let selected = Selected::of(&reader.conn, &selector)?;
+            let selected = Selected::within(&reader.conn, &selector, scope.as_ref())?;
             let mut statement = reader
                 .conn
                 .prepare_cached("SELECT id, uid FROM agent WHERE ?1 OR replaced_by IS NULL ORDER BY id")?;

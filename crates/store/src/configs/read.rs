@@ -20,12 +20,16 @@ pub(super) const REVISION: &str = "id, config_id, number, author, message, creat
 
 pub(super) fn page(
     conn: &Connection,
+    scope: Option<&model::Scope>,
     text: Option<&str>,
     after: Option<&str>,
     limit: u32,
 ) -> Result<ConfigPage, StoreError> {
     let pattern = text.map(crate::value::like_pattern);
     let matching = "c.kind = 'config' AND (CAST(?1 AS TEXT) IS NULL OR lower(c.name) LIKE ?1 ESCAPE '\\' OR lower(c.description) LIKE ?1 ESCAPE '\\')";
+    let own =
+        scope.map_or_else(|| "TRUE".to_owned(), |it| crate::sql::scopes::named("c.name", "", &it.configs));
+    let matching = format!("{matching} AND {own}");
     let sql =
         format!("{SELECT_CONFIG} WHERE {matching} AND (c.name > ?2 OR ?2 IS NULL) ORDER BY c.name LIMIT ?3");
     let mut statement = conn.prepare_cached(&sql)?;

@@ -113,9 +113,24 @@ impl Store {
         before: i64,
         limit: u32,
     ) -> Result<Vec<Deployment>, StoreError> {
+        self.deployments_in(None, project, before, limit).await
+    }
+
+    /// The same within a scope.
+    pub async fn deployments_in(
+        &self,
+        scope: Option<&model::Scope>,
+        project: Option<ProjectId>,
+        before: i64,
+        limit: u32,
+    ) -> Result<Vec<Deployment>, StoreError> {
+        let own = scope.map(|it| crate::sql::scopes::named("p.name", "", &it.projects));
+        let own = own
+            .map(|it| format!("AND project_id IN (SELECT p.id FROM project p WHERE {it})"))
+            .unwrap_or_default();
         self.read_snapshot(move |reader| {
             let sql = format!(
-                "SELECT {DEPLOYMENT} FROM deployment WHERE (project_id = ?1 OR ?1 IS NULL) AND id < ?2
+                "SELECT {DEPLOYMENT} FROM deployment WHERE (project_id = ?1 OR ?1 IS NULL) AND id < ?2 {own}
                  ORDER BY id DESC LIMIT ?3"
             );
             let key = project.as_ref().map(ProjectId::as_str);

@@ -52,6 +52,8 @@ pub struct TaskFilter {
     pub kinds: Vec<TaskKind>,
     /// The project's name.
     pub project: Option<String>,
+    /// Only those of this scope's projects.
+    pub scope: Option<model::Scope>,
     /// The service's name.
     pub service: Option<String>,
     /// See [`Task::name`].
@@ -94,11 +96,12 @@ impl Store {
     /// Lists tasks, newest first.
     pub async fn tasks(&self, filter: TaskFilter) -> Result<Vec<Task>, StoreError> {
         self.read(move |reader| {
-            let TaskFilter { kinds, project, service, name, before, unfinished, limit } = filter;
+            let TaskFilter { kinds, project, scope, service, name, before, unfinished, limit } = filter;
             let kinds: Vec<_> = kinds.iter().map(|it| format!("'{}'", it.as_str())).collect();
             let mut conditions = vec!["TRUE".to_owned()];
             conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
             conditions.extend(unfinished.then(|| "finished_at IS NULL".to_owned()));
+            conditions.extend(scope.map(|it| crate::sql::scopes::named("project", "", &it.projects)));
             let mut values = Vec::new();
             for (test, value) in
                 [("project =", project), ("service =", service), ("name =", name), ("id <", before)]

@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use model::UnixMillis;
 use model::trust::{Approval, Record};
 use opamp_proto::InstanceUid;
+use rusqlite::types::Value;
 
 use super::load_or_implied;
 use crate::error::StoreError;
-use crate::sql::{Connection, OptionalExtension};
+use crate::sql::{Connection, OptionalExtension, params_from_iter};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
@@ -62,6 +63,7 @@ impl Store {
     pub async fn list_trust(
         &self,
         filter: TrustFilter,
+        scope: Option<&model::Scope>,
         after: Option<InstanceUid>,
         limit: u32,
     ) -> Result<Vec<TrustRow>, StoreError> {
@@ -74,14 +76,16 @@ impl Store {
                  WHERE c.uid = t.uid AND c.in_use = 1 AND c.is_old = 1 AND c.expires_at > {now})"
             ),
         };
+        let mut values = vec![Value::Blob(after.map_or([0; 16], |uid| *uid.as_bytes()).to_vec())];
+        let own = scope
+            .map_or_else(|| "TRUE".to_owned(), |it| crate::sql::scopes::labelled("t.uid", it, &mut values));
         let sql = format!(
-            "SELECT t.uid FROM agent_trust t WHERE t.uid > ?1 AND {condition} ORDER BY t.uid LIMIT ?2"
+            "SELECT t.uid FROM agent_trust t WHERE t.uid > ? AND {condition} AND {own} ORDER BY t.uid LIMIT {limit}"
         );
         self.read_snapshot(move |reader| {
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            let after = after.map_or([0; 16], |uid| *uid.as_bytes());
             let mut rows = Vec::new();
-            for uid in statement.query_map((after, limit), |row| row.get::<_, [u8; 16]>(0))? {
+            for uid in statement.query_map(params_from_iter(values), |row| row.get::<_, [u8; 16]>(0))? {
                 rows.extend(row(&reader.conn, value::uid(&uid?)?)?);
             }
             Ok(rows)

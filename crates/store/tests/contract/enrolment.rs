@@ -130,7 +130,7 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
     let store = &world.store;
     assert_eq!(store.labels_of(vec![uid(2)]).await.unwrap(), [(uid(2), labels)]);
     let selector = model::Selector::parse("region=eu").unwrap();
-    assert_eq!(store.target_agents(selector, true).await.unwrap(), [uid(2), uid(3), uid(4)]);
+    assert_eq!(store.target_agents(selector, None, true).await.unwrap(), [uid(2), uid(3), uid(4)]);
     assert_eq!(store.agents_of_token(token.id, "a".into()).await.unwrap().len(), 3);
 
     let gone =

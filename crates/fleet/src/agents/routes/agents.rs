@@ -33,7 +33,7 @@ pub(super) async fn list(
     caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AgentPage>, ApiError> {
-    let query = query(parameters)?;
+    let query = AgentQuery { scope: caller.scope().cloned(), ..query(parameters)? };
     crate::context::check_selector(&caller, &query.selector)?;
     Ok(Json(context.fleet.list(query).await?))
 }
@@ -98,7 +98,7 @@ fn limit(text: &str) -> Option<u32> {
     responses((status = OK, description = "The keys, sorted.", body = AttributeKeys)))]
 pub(super) async fn attribute_keys(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AttributeKeys>, ApiError> {
     let parameters = parameters.only(&["prefix", "limit"])?;
@@ -106,7 +106,15 @@ pub(super) async fn attribute_keys(
     if prefix.len() > MAX_TEXT {
         return Err(ApiError::parameter("prefix", format!("prefix is longer than {MAX_TEXT} bytes")));
     }
-    let items = context.store.attribute_keys(prefix.to_owned(), parameters.limit()?).await?;
+    let limit = parameters.limit()?;
+    let Some(scope) = caller.scope() else {
+        return Ok(Json(AttributeKeys {
+            items: context.store.attribute_keys(prefix.to_owned(), limit).await?,
+        }));
+    };
+    let keys = context.store.attribute_keys(prefix.to_owned(), AgentQuery::MAX_LIMIT).await?;
+    let mut items = context.store.keys_in(scope.clone(), keys).await?;
+    items.truncate(limit as usize);
     Ok(Json(AttributeKeys { items }))
 }
 
@@ -163,7 +171,7 @@ pub(super) async fn forget_many(
     Body(which): Body<ForgetAgents>,
 ) -> Result<Json<ForgottenAgents>, ApiError> {
     caller.require(Role::Operator)?;
-    let uids = crate::targets::resolve(&context.store, which.agents, which.selector, true).await?;
+    let uids = crate::targets::resolve(&context.store, &caller, which.agents, which.selector, true).await?;
     let before = match which.disconnected_seconds.min(u32::MAX.into()) {
         0 => model::UnixMillis(i64::MAX),
         seconds => clock::now().before(Duration::from_secs(seconds)),

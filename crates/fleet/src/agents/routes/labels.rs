@@ -5,7 +5,7 @@ use api::labels::{LabelChange, LabelOutcome, Labels};
 use axum::Json;
 use axum::extract::State;
 use model::label::{self, InvalidLabel};
-use model::{Role, Selector};
+use model::{Role, Scope, Selector};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -53,7 +53,7 @@ pub(super) async fn replace(
     let uid = instance_uid(&uid)?;
     let change = model::LabelChange::replacing(labels.clone()).map_err(|error| invalid("labels", &error))?;
     let entry = caller.entry("label.change", format!("agent/{uid}"));
-    let report = carry_out(&context, LabelTarget::One(uid, versions), change, entry).await?;
+    let report = carry_out(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
     if report.matched == 0 {
         return Err(unknown(uid));
     }
@@ -79,7 +79,7 @@ pub(super) async fn change(
         return Err(ApiError::unprocessable(Some("set".to_owned()), "specify labels to set or remove"));
     }
     let entry = caller.entry("label.change", "agents").with(None, Some(told));
-    let report = carry_out(&context, target(selector, agents)?, change, entry).await?;
+    let report = carry_out(&context, &caller, target(selector, agents)?, change, entry).await?;
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     let LabelReport { matched, changed, full } = report;
     Ok(Json(LabelOutcome { matched: count(matched), changed: count(changed.len()), full: count(full.len()) }))
@@ -87,13 +87,46 @@ pub(super) async fn change(
 
 async fn carry_out(
     context: &Context,
+    caller: &Caller,
     target: LabelTarget,
     change: model::LabelChange,
     entry: AuditEntry,
 ) -> Result<LabelReport, ApiError> {
+    let target = match caller.scope() {
+        Some(scope) => within(context, scope, target, &change).await?,
+        None => target,
+    };
     let report = context.configs.label(&context.server, target, change, entry).await?;
     context.hub.changed(report.changed.iter().map(|(uid, _)| *uid));
     Ok(report)
+}
+
+/// The agents of a target that are in a scope, if the scope may make this change to all of them.
+async fn within(
+    context: &Context,
+    scope: &Scope,
+    target: LabelTarget,
+    change: &model::LabelChange,
+) -> Result<LabelTarget, ApiError> {
+    let uids = match &target {
+        LabelTarget::Selector(selector) => {
+            context.store.target_agents(selector.clone(), Some(scope.clone()), true).await?
+        }
+        LabelTarget::Agents(uids) => uids.clone(),
+        LabelTarget::One(uid, _) => vec![*uid],
+    };
+    let (fences, mut own) = (context.configs.fences(scope).await?, Vec::new());
+    for (uid, before) in context.store.labels_of(uids).await? {
+        if scope.allows_agent(&before) {
+            fences.check(&before, change.apply(&before).as_ref().unwrap_or(&before))?;
+            own.push(uid);
+        }
+    }
+    Ok(if matches!(target, LabelTarget::One(..)) && !own.is_empty() {
+        target
+    } else {
+        LabelTarget::Agents(own)
+    })
 }
 
 fn target(selector: Option<String>, agents: Option<Vec<String>>) -> Result<LabelTarget, ApiError> {

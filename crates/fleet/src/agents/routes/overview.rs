@@ -1,22 +1,26 @@
 //! /api/v1/overview: the server and its fleet in a few figures.
 
 use api::assignments::Assignment;
-use api::overview::{Failure, Overview, VersionCount};
+use api::overview::{AgentCounts, ConfigCounts, Failure, Overview, VersionCount};
 use axum::Json;
 use axum::extract::State;
-use model::AssignmentState;
+use model::{AssignmentState, ConfigState};
 use server_base::http::caller::Caller;
 use server_base::http::context::About;
 use server_base::http::problem::ApiError;
+use store::agents::query::Figures;
 
 use crate::configs::FailureGroup;
 use crate::configs::routes::config_json;
 use crate::context::Context;
 
+/// The most versions and failures that are listed.
+const LISTED: u32 = 20;
+
 /// Shows a summary of the server and its fleet.
 #[utoipa::path(get, path = "/overview", operation_id = "show_overview", tag = "server",
     responses((status = OK, description = "The summary counts.", body = Overview)))]
-pub(super) async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Overview>, ApiError> {
+pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Result<Json<Overview>, ApiError> {
     let About {
         version,
         restored_at,
@@ -26,35 +30,65 @@ pub(super) async fn show(State(context): State<Context>, _: Caller) -> Result<Js
         secure: _,
         authority_pem: _,
     } = context.about.clone();
-    // Nearly each goes through all agents, and the store reads on several threads.
-    let (agents, config, versions, rollouts) = tokio::try_join!(
-        context.fleet.counts(),
-        context.fleet.config_counts(),
-        context.store.version_counts(20),
-        async { Ok(rollouts(&context).await) },
-    )?;
+    let ((figures, failures), rollouts) =
+        tokio::try_join!(figures(&context, &caller), rollouts(&context, &caller))?;
+    let store::AgentCounts { connected, silent, disconnected, unhealthy, total, .. } = figures.agents;
+    let of = |state| figures.configs.get(&state).copied().unwrap_or(0);
+    let config = ConfigCounts {
+        in_sync: of(ConfigState::InSync),
+        offered: of(ConfigState::Offered),
+        applying: of(ConfigState::Applying),
+        failed: of(ConfigState::Failed),
+        drifted: of(ConfigState::Drifted),
+        not_configurable: of(ConfigState::NotConfigurable),
+        unmanaged: of(ConfigState::Unmanaged),
+    };
     Ok(Json(Overview {
         version,
         uptime_seconds: context.started.elapsed().as_secs(),
-        agents,
+        agents: AgentCounts { connected, silent, disconnected, unhealthy, total },
         ca_fingerprint,
         opamp_endpoint,
         public_url,
         restored_at,
         config,
-        rollouts: rollouts?,
-        versions: versions.into_iter().map(version_count).collect(),
-        failures: context.configs.failure_groups().into_iter().map(failure).collect(),
+        rollouts,
+        versions: figures.versions.into_iter().take(LISTED as usize).map(version_count).collect(),
+        failures: failures.into_iter().map(failure).collect(),
     }))
 }
 
+/// The figures and failures of the agents that a caller sees.
+async fn figures(context: &Context, caller: &Caller) -> Result<(Figures, Vec<FailureGroup>), ApiError> {
+    let store = &context.store;
+    let Some(scope) = caller.scope() else {
+        // Each goes through all agents, and the store reads on several threads.
+        let (agents, configs, versions) =
+            tokio::try_join!(store.agent_counts(), store.config_counts(), store.version_counts(LISTED))?;
+        return Ok((
+            Figures { agents, configs, versions, ..Figures::default() },
+            context.configs.failure_groups(),
+        ));
+    };
+    let (figures, plan) = (store.scope_figures(scope.clone()).await?, context.configs.plan());
+    let mut failures = Vec::new();
+    for (reason, &(agents, example)) in &figures.failures {
+        failures.push(FailureGroup { reason: reason.clone(), agents, example });
+    }
+    failures.sort_by_key(|group| std::cmp::Reverse(group.agents));
+    failures.truncate(LISTED as usize);
+    failures.iter_mut().for_each(|group| group.reason = plan.secrets.mask(&group.reason));
+    Ok((figures, failures))
+}
+
 /// The assignments that are on their way.
-async fn rollouts(context: &Context) -> Result<Vec<Assignment>, ApiError> {
-    let plan = context.configs.plan();
+async fn rollouts(context: &Context, caller: &Caller) -> Result<Vec<Assignment>, ApiError> {
+    let (plan, is_visible) = (context.configs.plan(), context.configs.visible(caller).await?);
     let is_open = |state| {
         !matches!(state, AssignmentState::Done | AssignmentState::Aborted | AssignmentState::RolledBack)
     };
-    let open: Vec<_> = plan.assignments().iter().filter(|one| is_open(one.state)).collect();
+    let open: Vec<_> =
+        plan.assignments().iter().filter(|one| is_open(one.state) && is_visible(one.id)).collect();
     if open.is_empty() {
         return Ok(Vec::new());
     }

@@ -1,4 +1,5 @@
-//! Saved views: queries of the list of agents under a name, the same for everybody.
+//! Saved views: queries of the list of agents under a name, the same for everybody. A caller that has a
+//! scope has only those that it saved.
 
 use api::views::{NewView, View, ViewList, ViewQuery};
 use axum::Json;
@@ -24,9 +25,15 @@ const MAX_QUERY: usize = 8192;
 /// Lists saved views.
 #[utoipa::path(get, path = "/views", operation_id = "list_views", tag = "agents",
     responses((status = OK, description = "All views, sorted by name.", body = ViewList)))]
-pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<ViewList>, ApiError> {
-    let views = context.store.views().await?;
+pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<ViewList>, ApiError> {
+    let views = visible(&context, &caller).await?;
     Ok(Json(ViewList { items: views.into_iter().map(view).collect() }))
+}
+
+async fn visible(context: &Context, caller: &Caller) -> Result<Vec<ViewRow>, ApiError> {
+    let mut views = context.store.views().await?;
+    views.retain(|row| caller.scope().is_none() || row.view.created_by == caller.name());
+    Ok(views)
 }
 
 /// Saves a view. Requires the operator role.
@@ -61,10 +68,11 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the view ID must be a number"))?;
-    match context.store.delete_view(number, caller.entry("view.delete", "view")).await? {
-        Some(_) => Ok(StatusCode::NO_CONTENT),
-        None => Err(ApiError::not_found(format!("there is no view {number}"))),
+    let is_visible = visible(&context, &caller).await?.iter().any(|row| row.id == number);
+    if is_visible && context.store.delete_view(number, caller.entry("view.delete", "view")).await?.is_some() {
+        return Ok(StatusCode::NO_CONTENT);
     }
+    Err(ApiError::not_found(format!("there is no view {number}")))
 }
 
 /// The query as it is stored: whatever the list of agents would refuse is refused here, and what cannot be seen.

@@ -30,7 +30,7 @@ use crate::context::Context;
     responses((status = OK, description = "A page of results.", body = AssignmentStatusPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AssignmentStatusPage>, ApiError> {
     let parameters = parameters.only(&["config", "state", "limit", "cursor"])?;
@@ -47,7 +47,8 @@ pub(super) async fn list(
         let config = one.goal().and_then(|id| plan.revision(id)).map(|known| known.config.as_str());
         parameters.get("config").is_none_or(|name| config == Some(name))
     };
-    let is_in = |one: &&Assignment| state.is_none_or(|state| one.state == state);
+    let is_visible = context.configs.visible(&caller).await?;
+    let is_in = |one: &&Assignment| is_visible(one.id) && state.is_none_or(|state| one.state == state);
     let all: Vec<_> = plan.assignments().iter().filter(is_in).filter(is_of).collect();
     let total = all.len();
     let page: Vec<_> = all.into_iter().skip(after).take(limit).collect();
@@ -70,8 +71,10 @@ pub(super) async fn create(
     caller.require(Role::Operator)?;
     let StagedAssignment { config, revision, selector: text, priority, batch_percent, strategy: asked } = new;
     let how = strategy::parse(asked)?;
-    let (row, slot) = revision_of(&context, &config, revision).await?;
+    let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
+    let selector = selector(&caller, &text)?;
+    let text = if caller.scope().is_some() { selector.to_string() } else { text };
     let told = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
         "strategy": strategy::in_effect(&how, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
@@ -79,7 +82,7 @@ pub(super) async fn create(
         config: row.config,
         slot,
         revision: row.id,
-        selector: selector(&text)?,
+        selector,
         priority,
         batch_percent: batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
         strategy: how,
@@ -118,7 +121,7 @@ pub(super) async fn change(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.change", format!("assignment/{id}")));
-    let to = patch.selector.as_deref().map(selector).transpose()?;
+    let to = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
     let batch_percent = percent(patch.batch_percent)?;
     let how = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
     let amend = move |assignment: &mut Assignment| {
@@ -185,12 +188,18 @@ pub(super) async fn remove(
 /// A revision of a configuration, the last one when no number is given, and the slot that its name asks for.
 pub(super) async fn revision_of(
     context: &Context,
+    caller: &Caller,
     config: &str,
     number: Option<u32>,
 ) -> Result<(RevisionRow, Slot), ApiError> {
     let layer = config.strip_prefix(LAYER_PREFIX).filter(|name| !name.contains('/'));
     let config = layer.unwrap_or(config);
-    let mut row = context.store.config(config).await?.ok_or_else(|| unknown_config(config))?;
+    let mut row = context
+        .store
+        .config(config)
+        .await?
+        .filter(|_| caller.sees_config(config))
+        .ok_or_else(|| unknown_config(config))?;
     if layer.is_some() {
         row.slot = Slot::Layer(row.id);
     }
@@ -220,9 +229,11 @@ pub(super) fn assignment_id(text: &str) -> Result<AssignmentId, ApiError> {
     Ok(AssignmentId(number))
 }
 
-pub(super) fn selector(text: &str) -> Result<Selector, ApiError> {
-    Selector::parse(text)
-        .map_err(|error| ApiError::unprocessable(Some("selector".to_owned()), error.to_string()))
+/// Reads a selector, narrowed to the caller's scope.
+pub(super) fn selector(caller: &Caller, text: &str) -> Result<Selector, ApiError> {
+    let selector = Selector::parse(text)
+        .map_err(|error| ApiError::unprocessable(Some("selector".to_owned()), error.to_string()))?;
+    crate::configs::routes::scope::confine(caller, selector)
 }
 
 pub(super) fn percent(percent: Option<u32>) -> Result<Option<u8>, ApiError> {

@@ -23,10 +23,12 @@ use crate::context::Context;
     responses((status = OK, description = "The secrets, by name.", body = ConfigSecretList)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
 ) -> Result<Json<ConfigSecretList>, ApiError> {
     let (plan, mut users) = (context.configs.plan(), context.configs.secret_users().await?);
-    let items = plan.secrets.current().map(|row| json(row, users.remove(&row.name))).collect();
+    users.values_mut().for_each(|names| names.retain(|name| caller.sees_config(name)));
+    let own = plan.secrets.current().filter(|row| caller.sees_config(&row.name));
+    let items = own.map(|row| json(row, users.remove(&row.name))).collect();
     Ok(Json(ConfigSecretList { items }))
 }
 
@@ -45,6 +47,7 @@ pub(super) async fn set(
     if !is_name(&name) {
         return Err(ApiError::parameter("name", NAME_RULE));
     }
+    crate::configs::routes::scope::require_name(&caller, &name)?;
     let invalid = |detail: &str| ApiError::unprocessable(Some("content".to_owned()), detail);
     let bytes = STANDARD.decode(&body.content).map_err(|_| invalid("content must be base64"))?;
     let value = String::from_utf8(bytes).map_err(|_| invalid("the value must be UTF-8 text"))?;
@@ -52,7 +55,8 @@ pub(super) async fn set(
         return Err(invalid(&format!("the value must not be blank or longer than {MAX_VALUE} bytes")));
     }
     let entry = caller.entry("secret.set", format!("config-secret/{name}"));
-    let users = context.configs.secret_users().await?.remove(&name);
+    let mut users = context.configs.secret_users().await?.remove(&name);
+    users.iter_mut().for_each(|names| names.retain(|name| caller.sees_config(name)));
     let row = context.configs.set_secret(&context.server, name, value.into(), entry).await?;
     Ok(Json(json(&row, users)))
 }
@@ -67,6 +71,7 @@ pub(super) async fn remove(
     PathPart(name): PathPart,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
+    crate::configs::routes::scope::require_name(&caller, &name)?;
     let entry = caller.entry("secret.remove", format!("config-secret/{name}"));
     match context.configs.remove_secret(&name, entry).await? {
         true => Ok(StatusCode::NO_CONTENT),

@@ -35,13 +35,14 @@ const MAX_TEXT: usize = 1000;
     responses((status = OK, description = "A page of configurations, sorted by name.", body = ConfigPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<ConfigPage>, ApiError> {
     let parameters = parameters.only(&["q", "limit", "cursor"])?;
     let limit = parameters.limit()?;
     let text = parameters.get("q").map(str::to_owned);
-    let page = context.store.configs(text, parameters.get("cursor").map(str::to_owned), limit).await?;
+    let cursor = parameters.get("cursor").map(str::to_owned);
+    let page = context.store.configs_in(caller.scope().cloned(), text, cursor, limit).await?;
     Ok(Json(ConfigPage {
         items: page.items.iter().map(config_json::summary).collect(),
         next_cursor: page.next,
@@ -59,7 +60,7 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let NewConfig { name, description, message, files } = new;
-    let files = accepted(&context, files)?;
+    let files = accepted(&context, &caller, files)?;
     made(&context, &caller, "config.create", name, description, message, files).await
 }
 
@@ -77,7 +78,8 @@ pub(super) async fn import(
     let uid = agent.parse().map_err(|error: opamp_proto::uid::InvalidUid| {
         ApiError::unprocessable(Some("agent".to_owned()), error.to_string())
     })?;
-    let found = context.fleet.agent(uid).await?;
+    let is_own = caller.sees_agent(&context.store.labels(uid).await?);
+    let found = context.fleet.agent(uid).await?.filter(|_| is_own);
     let found = found.ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))?;
     let effective = found.parts.get(Part::EffectiveConfig).cloned();
     let effective = effective.and_then(|bytes| EffectiveConfig::decode(bytes).ok());
@@ -111,7 +113,8 @@ pub(super) async fn import(
         taken.push(NewFile { name, content_type, body });
     }
     let message = message.unwrap_or_else(|| format!("imported from agent {uid}"));
-    made(&context, &caller, "config.import", name, None, Some(message), accepted(&context, taken)?).await
+    made(&context, &caller, "config.import", name, None, Some(message), accepted(&context, &caller, taken)?)
+        .await
 }
 
 async fn made(
@@ -124,6 +127,7 @@ async fn made(
     files: ConfigFiles,
 ) -> Result<Response, ApiError> {
     let name = config_name(name)?;
+    crate::configs::routes::scope::require_name(caller, &name)?;
     let description = text(context, "description", description)?;
     let new = revision(caller, text(context, "message", message)?, &files);
     let entry = caller.entry(action, format!("config/{name}"));
@@ -227,7 +231,7 @@ pub(super) async fn add_revision(
     caller.require(Role::Operator)?;
     only_config(&name)?;
     let NewRevision { message, files, based_on } = new;
-    let files = accepted(&context, files)?;
+    let files = accepted(&context, &caller, files)?;
     let new = revision(&caller, text(&context, "message", message)?, &files);
     let entry = caller.entry("config.revise", format!("config/{name}"));
     let added = context

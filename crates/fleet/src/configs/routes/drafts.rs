@@ -13,7 +13,8 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::LargeBody;
 
 use super::config_json::{self, problem};
-use super::configs::{config_name, find, numbered};
+use super::configs::{config_name, find, numbered, unknown};
+use super::scope;
 use crate::configs::Plan;
 use crate::context::Context;
 
@@ -27,6 +28,8 @@ pub(super) async fn check_draft(
     LargeBody(CheckRequest { files: sent, config }): LargeBody<CheckRequest>,
 ) -> Result<Json<Check>, ApiError> {
     let plan = context.configs.plan();
+    config.iter().try_for_each(|name| scope::require_name(&caller, name))?;
+    check_secrets(&context, &caller, &sent)?;
     let look = move || match files(sent) {
         Ok(files) => (problems(&plan, &files), Some(files)),
         Err(error) => (vec![problem((&error).into())], None),
@@ -94,6 +97,7 @@ pub(super) async fn diff_drafts(
     let read = |draft: Draft| files(draft.files).map_err(|error| refused(vec![problem((&error).into())]));
     let from = match (from, config) {
         (Some(draft), None) => read(draft)?,
+        (None, Some(name)) if !caller.sees_config(&name) => return Err(unknown(&name)),
         (None, Some(name)) => {
             let row = find(&context, &name).await?;
             numbered(&context, &row, revision.unwrap_or(row.latest.number)).await?.1
@@ -128,8 +132,25 @@ fn problems(plan: &Plan, files: &ConfigFiles) -> Vec<ConfigProblem> {
     found.into_iter().map(problem).collect()
 }
 
+/// Refuses files that reference a secret outside the caller's scope. It comes before the check that says which exist.
+pub(crate) fn check_secrets(context: &Context, caller: &Caller, new: &[NewFile]) -> Result<(), ApiError> {
+    if caller.scope().is_none() {
+        return Ok(());
+    }
+    // An agent validates files as they were sent.
+    let sent =
+        new.iter().map(|it| ConfigFile::new(it.name.as_str(), it.content_type.clone(), it.body.as_str()));
+    let forms = [ConfigFiles::try_new(sent), files(new.to_vec())];
+    forms.iter().flatten().try_for_each(|files| scope::check_secrets(caller, &context.configs.plan(), files))
+}
+
 /// Files without an error in them.
-pub(super) fn accepted(context: &Context, new: Vec<NewFile>) -> Result<ConfigFiles, ApiError> {
+pub(super) fn accepted(
+    context: &Context,
+    caller: &Caller,
+    new: Vec<NewFile>,
+) -> Result<ConfigFiles, ApiError> {
+    check_secrets(context, caller, &new)?;
     let files = files(new).map_err(|error| refused(vec![problem((&error).into())]))?;
     let problems = problems(&context.configs.plan(), &files);
     match problems.iter().any(|one| one.severity == Severity::Error.as_str()) {

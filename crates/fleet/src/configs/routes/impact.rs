@@ -35,13 +35,13 @@ pub(super) async fn of_clear(
     responses((status = OK, description = "What would be deleted, stopped or withheld.", body = Impact)))]
 pub(super) async fn of_pin(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(uid): PathPart,
     Body(NewOverride { config, revision }): Body<NewOverride>,
 ) -> Result<Json<Impact>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     known_agent(&context, uid).await?;
     super::configs::only_config(&config)?;
-    let (row, _) = revision_of(&context, &config, revision).await?;
+    let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     Ok(Json(context.configs.impact(Planned::Pin(uid), &row, NAMED).await?.0))
 }

@@ -31,7 +31,7 @@ pub(super) async fn pin(
     let uid = crate::context::instance_uid(&uid)?;
     known_agent(&context, uid).await?;
     super::configs::only_config(&config)?;
-    let (row, _) = revision_of(&context, &config, revision).await?;
+    let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     let number = row.number;
     let entry = caller.entry("agent.pin", format!("agent/{uid}"));
     let entry = entry.with(None, Some(json!({ "config": config, "revision": number })));

@@ -30,7 +30,7 @@ use crate::context::Context;
     responses((status = OK, description = "A page of configurations, sorted by name.", body = AssignedPage)))]
 pub(super) async fn agents(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(id): PathPart,
     parameters: Parameters,
 ) -> Result<Json<AssignedPage>, ApiError> {
@@ -42,6 +42,7 @@ pub(super) async fn agents(
         other => other.parse().ok(),
     })?;
     let query = AgentQuery {
+        scope: caller.scope().cloned(),
         assignment: Some(found.id),
         slot: found.slot,
         config_state: state.filter(|state| *state != ConfigState::Unmanaged),
@@ -97,9 +98,9 @@ pub(super) async fn preview(
         limit,
         strategy: asked,
     } = request;
-    let (row, slot) = revision_of(&context, &config, revision).await?;
+    let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let plan = context.configs.plan();
-    let like = assignment.as_deref().map(|id| find(&plan, id)).transpose()?;
+    let like = find_visible(&context, &caller, &plan, assignment.as_deref()).await?;
     let slot = like.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
     let (percent, asked) = (percent(batch_percent)?, strategy::parse(asked)?);
     let (percent, how) = match like {
@@ -108,7 +109,7 @@ pub(super) async fn preview(
     };
     let priority = priority.or(like.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);
-    let selector = selector(&text)?;
+    let selector = selector(&caller, &text)?;
     crate::context::check_selector(&caller, &selector)?;
     let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
@@ -158,6 +159,18 @@ pub(super) async fn preview(
     answer.checked =
         CheckedPreview { preview, missing_components, stages, strategy: strategy::in_effect(&how, percent) };
     Ok(Json(answer))
+}
+
+async fn find_visible<'p>(
+    context: &Context,
+    caller: &Caller,
+    plan: &'p Plan,
+    id: Option<&str>,
+) -> Result<Option<&'p model::Assignment>, ApiError> {
+    let Some(id) = id else { return Ok(None) };
+    let (found, is_visible) = (find(plan, id)?, context.configs.visible(caller).await?);
+    let missing = || ApiError::not_found(format!("there is no assignment {}", found.id));
+    is_visible(found.id).then_some(Some(found)).ok_or_else(missing)
 }
 
 fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &Refused) -> PreviewAgent {

@@ -26,7 +26,7 @@ use crate::trust::changes::{self, Decision};
     responses((status = OK, description = "A page of agents.", body = AgentTrustPage)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AgentTrustPage>, ApiError> {
     let parameters = parameters.only(&["state", "limit", "cursor"])?;
@@ -37,7 +37,10 @@ pub(super) async fn list(
         })?;
     let after = parameters.parse("cursor", "a next_cursor of this list", |text| text.parse().ok())?;
     let limit = parameters.limit()?;
-    let mut rows = context.store.list_trust(filter.unwrap_or(TrustFilter::All), after, limit + 1).await?;
+    let mut rows = context
+        .store
+        .list_trust(filter.unwrap_or(TrustFilter::All), caller.scope(), after, limit + 1)
+        .await?;
     let has_more = rows.len() > limit as usize;
     rows.truncate(limit as usize);
     let next_cursor = rows.last().filter(|_| has_more).map(|row| row.record.uid.to_string());
@@ -84,7 +87,7 @@ pub(super) async fn decide(
             ));
         }
     };
-    let uids = targets::resolve(&context.store, agents, selector, true).await?;
+    let uids = targets::resolve(&context.store, &caller, agents, selector, true).await?;
     let csr_fingerprint = csr_fingerprint.map(|text| text.to_lowercase().replace(':', ""));
     let decision = Decision { action, csr_fingerprint, dry_run, entry: caller.entry(audited, "agent") };
     detached(changes::decide(context.server.clone(), uids, decision)).await.map(Json)

@@ -42,10 +42,10 @@ const SKEW_MS: i64 = 5_000;
 /// Lists hosts.
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
     responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
-pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Json<HostList>, ApiError> {
+pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HostList>, ApiError> {
     let mut items = Vec::new();
-    for host in context.store.hosts().await? {
-        items.push(told(&context, host).await?);
+    for host in context.store.hosts().await?.into_iter().filter(|it| caller.sees_host(&it.labels)) {
+        items.push(told(&context, &caller, host).await?);
     }
     Ok(Json(HostList { items }))
 }
@@ -56,12 +56,12 @@ pub(super) async fn list(State(context): State<Context>, _: Caller) -> Result<Js
     responses((status = OK, description = "The host.", body = HostJson)))]
 pub(super) async fn show(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathPart(name): PathPart,
 ) -> Result<Response, ApiError> {
     let host = find(&context, &name).await?;
     let version = host.version;
-    Ok(Tagged(version, Json(told(&context, host).await?)).into_response())
+    Ok(Tagged(version, Json(told(&context, &caller, host).await?)).into_response())
 }
 
 /// Updates a host. Requires the operator role, or admin to change allowed paths.
@@ -78,13 +78,20 @@ pub(super) async fn change(
     caller.require(if body.allowed_paths.is_some() { Role::Admin } else { Role::Operator })?;
     let host = find(&context, &name).await?;
     let change = checked(body)?;
+    // Placements and the audit log refer to a host by its name, and resumed removals reach any project's containers.
+    if change.name.as_ref().is_some_and(|name| *name != host.name) || change.adopting.is_some() {
+        caller.require_unscoped("renaming a host or allowing removals on it")?;
+    }
+    if let Some((scope, labels)) = caller.scope().zip(change.labels.as_ref()) {
+        crate::context::scope::check_host_labels(&context.store, scope, &host, labels).await?;
+    }
     let entry = caller.entry("host.change", format!("host/{}", host.name));
     let host = context.store.change_host(host.id, change, expected, entry).await?;
     context.services.live.state_changed(&host.id);
     context.services.place_again();
     context.services.look_at_all_of(&host.id).await?;
     context.hub.hosts_changed([host.id.to_string()]);
-    Ok(Tagged(host.version, Json(told(&context, host).await?)).into_response())
+    Ok(Tagged(host.version, Json(told(&context, &caller, host).await?)).into_response())
 }
 
 fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
@@ -308,13 +315,22 @@ async fn told_token(context: &Context, token: JoinToken, now: UnixMillis) -> Res
     })
 }
 
-async fn told(context: &Context, host: Host) -> Result<HostJson, ApiError> {
-    let look = context.services.live.look(&host.id);
+async fn told(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
+    let mut look = context.services.live.look(&host.id);
     let mut replicas = Vec::new();
     let left = context.services.left_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
     let left = left.unwrap_or_default();
-    let mut volumes: Vec<String> = left_unknown(&left).into_iter().collect();
+    let mut volumes: Vec<String> =
+        left_unknown(&left).into_iter().filter(|_| caller.scope().is_none()).collect();
     for rows in context.store.projects_on(host.id.clone()).await? {
+        if !caller.sees_project(&rows.project.name) {
+            // They name containers, volumes and networks.
+            if !(look.items.is_empty() && look.alerts.is_empty()) {
+                look.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
+                look.items = Default::default();
+            }
+            continue;
+        }
         volumes.extend(left_beside(&rows, &host.id, &left));
         replicas.extend(
             rows.replicas.iter().filter(|it| it.host_id == host.id && !rows.is_completed(it)).cloned(),

@@ -30,7 +30,7 @@ pub(super) async fn list(
 ) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let mut items = Vec::new();
-    for project in context.store.projects().await? {
+    for project in context.store.projects().await?.into_iter().filter(|it| caller.sees_project(&it.name)) {
         if let Some(world) = context.store.project(project.id.as_str()).await? {
             items.push(told(&context, &caller, world, &hosts).await?);
         }
@@ -66,7 +66,7 @@ pub(super) async fn plan(
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
     let planned = async {
-        let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
+        let (wish, builds) = context.read_deployment(&caller, &name, &body).await?;
         let mut plan = context.services.plan(&name, &wish).await?.told();
         let pending = builds.iter().filter(|it| it.image().is_none());
         let at = plan.destructive.len();
@@ -100,7 +100,7 @@ pub(super) async fn deploy(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
-    let (wish, builds) = context.services.read_with_builds(&name, &body).await?;
+    let (wish, builds) = context.read_deployment(&caller, &name, &body).await?;
     if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
         let text =
             format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
@@ -175,7 +175,8 @@ pub(super) async fn deployments(
         Some(name) => Some(find(&context, name).await?.project.id),
         None => None,
     };
-    let found = context.store.deployments(project, before.unwrap_or(i64::MAX), limit).await?;
+    let found =
+        context.store.deployments_in(caller.scope(), project, before.unwrap_or(i64::MAX), limit).await?;
     let full = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
     let next = found.last().filter(|_| full).map(|it| it.id.0.to_string());
     let mut items = Vec::new();

@@ -88,7 +88,7 @@ async fn wanted(
     Ok(wanted)
 }
 
-/// A stream of lines, each a JSON object. It ends with the session that opened it.
+/// A stream of lines, each a JSON object. It ends with the session that opened it, or when its scope changes.
 fn following(context: Context, caller: Caller, wanted: Wanted) -> Result<Response, ApiError> {
     let permit = context.streams.open(caller.user_name())?;
     let mut all: Vec<BoxStream<'static, Bytes>> = Vec::new();
@@ -101,22 +101,25 @@ fn following(context: Context, caller: Caller, wanted: Wanted) -> Result<Respons
         }
     }
     let lines = stream::select_all(all);
-    let presented = caller.presented().clone();
+    // A busy stream must not put off the next look at its credential.
+    let ticks = tokio::time::interval_at(tokio::time::Instant::now() + KEEP_ALIVE, KEEP_ALIVE);
+    let watch = (caller, context.less_access.subscribe(), ticks);
     let stopping = context.stopping.clone();
-    let state = (lines, context, presented, stopping, permit);
-    let body = stream::unfold(state, |(mut lines, context, presented, mut stopping, permit)| async move {
+    let state = (lines, context, watch, stopping, permit);
+    let body = stream::unfold(state, |(mut lines, context, mut watch, mut stopping, permit)| async move {
+        let (caller, less_access, ticks) = &mut watch;
         let chunk = tokio::select! {
             line = lines.next() => line?,
             () = server_base::tasks::stopped(&mut stopping) => return None,
-            () = tokio::time::sleep(KEEP_ALIVE) => {
-                let access = Access::of(&context.store, &presented, clock::now()).await;
-                if !access.is_ok_and(|access| access.is_some()) {
+            () = async { tokio::select! { _ = ticks.tick() => {}, _ = less_access.changed() => {} } } => {
+                let access = Access::of(&context.store, caller.presented(), clock::now()).await;
+                if !access.is_ok_and(|access| access.is_some_and(|it| it.scope() == caller.scope())) {
                     return None;
                 }
                 Bytes::from_static(b"\n")
             }
         };
-        Some((Ok::<_, std::convert::Infallible>(chunk), (lines, context, presented, stopping, permit)))
+        Some((Ok::<_, std::convert::Infallible>(chunk), (lines, context, watch, stopping, permit)))
     });
     let mut response = Response::new(Body::from_stream(body));
     let headers = response.headers_mut();

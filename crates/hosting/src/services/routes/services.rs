@@ -27,7 +27,7 @@ const RELEASES: u32 = 200;
     responses((status = OK, description = "The services, sorted by project and name.", body = ServiceList)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<ServiceList>, ApiError> {
     let parameters = parameters.only(&["project"])?;
@@ -37,7 +37,7 @@ pub(super) async fn list(
         None => context.store.projects().await?,
     };
     let mut items = Vec::new();
-    for project in projects {
+    for project in projects.into_iter().filter(|it| caller.sees_project(&it.name)) {
         let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
         items.extend(world.services.iter().map(|it| service_json::service(&context, &world, it, &hosts)));
     }
@@ -109,6 +109,7 @@ pub(super) async fn roll_back(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let outline = context.services.plan_rollback(&project, &name, body.to).await?;
+    require_own_hosts(&context, &caller, &outline).await?;
     let entry = caller.entry("service.rollback", format!("service/{project}/{name}"));
     let message = if body.message.is_empty() { "roll back".to_owned() } else { body.message };
     let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
@@ -132,6 +133,7 @@ pub(super) async fn scale(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let outline = context.services.plan_scale(&project, &name, body.replicas).await?;
+    require_own_hosts(&context, &caller, &outline).await?;
     let entry = caller.entry("service.scale", format!("service/{project}/{name}"));
     let message = format!("scale {name} to {}", body.replicas);
     let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
@@ -212,6 +214,29 @@ pub(super) async fn remove(
     let message = format!("remove {name}");
     let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
     begun(&context, begun_now).await
+}
+
+/// A release that was deployed without a scope is not limited to the caller's hosts by itself.
+async fn require_own_hosts(
+    context: &Context,
+    caller: &Caller,
+    outline: &crate::services::deploy::Outline,
+) -> Result<(), ApiError> {
+    let growing = outline.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
+    let names: Vec<String> = growing.flat_map(|it| it.hosts.clone()).collect();
+    for name in names {
+        if !context
+            .store
+            .host(name)
+            .await?
+            .is_some_and(|host| crate::context::scope::may_place(caller, &host))
+        {
+            return Err(ApiError::forbidden(
+                "this release would run on a host outside your scope; deploy the project first",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A service with all that belongs to its project.

@@ -12,8 +12,9 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
 use store::hosting::backups::Filter;
 
-use super::{backup_view, find, restore_view};
+use super::{backup_view, find, find_for, restore_view};
 use crate::Context;
+use crate::context::scope::{may_place, require_confined};
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
 use crate::volumes::{self, backup, changed, schedule};
 
@@ -33,7 +34,9 @@ pub(super) async fn list(
 ) -> Result<Json<BackupList>, ApiError> {
     let query = query.only(&["project", "volume"])?;
     let mut backups: Vec<BackupRecord> = context.store.records(of_project(&query)).await?;
-    backups.retain(|it| query.get("volume").is_none_or(|name| it.volume == name));
+    backups.retain(|it| {
+        caller.sees_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
+    });
     Ok(Json(BackupList { items: backups.iter().map(|it| backup_view(&caller, it)).collect() }))
 }
 
@@ -46,6 +49,7 @@ pub(super) async fn start(
     Body(request): Body<NewBackup>,
 ) -> Result<(StatusCode, Json<Backup>), ApiError> {
     caller.require(Role::Operator)?;
+    require_confined(&context.store, &caller, &request.project).await?;
     let backup = backup::start(&context, request, caller.entry("backup.start", "volume"), false).await?;
     Ok((StatusCode::CREATED, Json(backup.view())))
 }
@@ -59,7 +63,7 @@ pub(super) async fn show(
     caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<Backup>, ApiError> {
-    Ok(Json(backup_view(&caller, &find(&context, "backup", &id).await?)))
+    Ok(Json(backup_view(&caller, &find_for(&context, &caller, "backup", &id).await?)))
 }
 
 /// Deletes a backup from its target, or cancels a running one. Requires the admin role.
@@ -87,6 +91,7 @@ pub(super) async fn set_schedule(
     Body(set): Body<SetBackupSchedule>,
 ) -> Result<Json<BackupSchedule>, ApiError> {
     caller.require(Role::Operator)?;
+    require_confined(&context.store, &caller, &set.project).await?;
     let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", set.project, set.volume));
     Ok(Json(schedule::set(&context, set, entry).await?.view()))
 }
@@ -122,7 +127,9 @@ pub(super) async fn restores(
     caller: Caller,
     query: Parameters,
 ) -> Result<Json<RestoreList>, ApiError> {
-    let restores: Vec<RestoreRecord> = context.store.records(of_project(&query.only(&["project"])?)).await?;
+    let mut restores: Vec<RestoreRecord> =
+        context.store.records(of_project(&query.only(&["project"])?)).await?;
+    restores.retain(|it| caller.sees_project(&it.project));
     Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
 }
 
@@ -135,9 +142,26 @@ pub(super) async fn restore(
     Body(request): Body<NewRestore>,
 ) -> Result<(StatusCode, Json<Restore>), ApiError> {
     caller.require(Role::Operator)?;
+    if caller.scope().is_some() {
+        check_restore(&context, &caller, &request).await?;
+    }
     let restore =
         volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;
     Ok((StatusCode::CREATED, Json(restore.view())))
+}
+
+/// Refuses a restore that reads or writes outside the caller's scope.
+async fn check_restore(context: &Context, caller: &Caller, request: &NewRestore) -> Result<(), ApiError> {
+    for id in &request.backups {
+        let backup: BackupRecord = find_for(context, caller, "backup", id).await?;
+        require_confined(&context.store, caller, request.project.as_ref().unwrap_or(&backup.project)).await?;
+    }
+    if let Some(name) = &request.host
+        && !context.store.host(name).await?.is_some_and(|host| may_place(caller, &host))
+    {
+        return Err(ApiError::not_found(format!("there is no host {name:.64} in your scope")));
+    }
+    Ok(())
 }
 
 /// Shows a restore.
@@ -149,5 +173,5 @@ pub(super) async fn show_restore(
     caller: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<Restore>, ApiError> {
-    Ok(Json(restore_view(&caller, &find(&context, "restore", &id).await?)))
+    Ok(Json(restore_view(&caller, &find_for(&context, &caller, "restore", &id).await?)))
 }

@@ -23,13 +23,18 @@ use crate::volumes::{self, backup, identity, invalid};
     responses((status = OK, description = "The targets.", body = BackupTargetList)))]
 pub(super) async fn list(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
 ) -> Result<Json<BackupTargetList>, ApiError> {
     let location = backup::target_location(&context, SERVER_TARGET).await?;
     let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
     let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
+    // A scope needs only the names, to choose a target.
+    let shown = |target: BackupTarget| match caller.scope() {
+        Some(_) => BackupTarget { name: target.name, ..BackupTarget::default() },
+        None => target,
+    };
     Ok(Json(BackupTargetList {
-        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).collect(),
+        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).map(shown).collect(),
     }))
 }
 

@@ -85,15 +85,23 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
         max_body_bytes: Some(args.max_body_size),
     };
     let client = client(&args.listing.connection, global)?;
-    let addresses: Vec<_> = client.ingress().await?.hosts.into_iter().flat_map(|it| it.addresses).collect();
+    let hosts = match client.ingress().await {
+        // A role with a scope does not see the ingress hosts.
+        Err(error) if error.status() == Some(403) => Vec::new(),
+        ingress => ingress?.hosts,
+    };
+    let addresses: Vec<_> = hosts.into_iter().flat_map(|it| it.addresses).collect();
     let added = match rules::change(args.rules, &client, &domain).await? {
         Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
         None => client.add_domain(&new).await?,
     };
     let rules = rules::of_name(&client, &added.name).await;
     let text = || {
-        let hint =
-            format!("Point the DNS records of {} to: {}", added.name, or_dash(Some(&addresses.join(", "))));
+        let hint = format!(
+            "Point the DNS records of {} to: {}",
+            added.name,
+            if addresses.is_empty() { "the ingress hosts".to_owned() } else { addresses.join(", ") }
+        );
         format!("{}{rules}\n\n{}", table(std::slice::from_ref(&added)), safe(&hint))
     };
     output::value(args.listing.output.format, &added, text, || vec![added.id()])

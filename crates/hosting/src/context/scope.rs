@@ -1,0 +1,219 @@
+//! Keeps a caller that has a scope from reaching another scope through a host, a network, a volume, an image or a
+//! domain. What a project already has, someone without a scope gave it, so it may keep it.
+
+use host_proto::desired::{VolumeOrigin, host_capabilities};
+use host_proto::task::BUILT_IN_REGISTRY;
+use model::Scope;
+use model::hosting::ingress::Claim;
+use model::hosting::{Host, ProjectWorld, Release};
+use model::scope::LabelSet;
+use model::service::ServiceSpec;
+use model::service::domain::Domain;
+use scheduler::desired::engine_volume_name;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use store::{Store, StoreError};
+
+use crate::{Context, Runtime};
+
+const ASK: &str = "only an operator without a scope can";
+
+/// Whether entering a release's containers gives access to their host.
+pub(crate) fn has_host_access(release: &Release) -> bool {
+    release.spec.host_access || !host_capabilities(&release.spec.container.security.cap_add).is_empty()
+}
+
+/// Refuses a caller that has a scope a way to run commands in a project that has host access.
+pub(crate) async fn require_confined(store: &Store, caller: &Caller, project: &str) -> Result<(), ApiError> {
+    if caller.scope().is_none() {
+        return Ok(());
+    }
+    require_project(caller, project)?;
+    if store.project(project).await?.is_some_and(|it| it.releases.values().any(has_host_access)) {
+        return Err(ApiError::forbidden(format!("{project} has host access; {ASK} run commands in it")));
+    }
+    Ok(())
+}
+
+/// Makes a project outside the caller's scope look absent.
+pub(crate) fn require_project(caller: &Caller, project: &str) -> Result<(), ApiError> {
+    let missing = || ApiError::not_found(format!("there is no project {project:.64} in your scope"));
+    caller.sees_project(project).then_some(()).ok_or_else(missing)
+}
+
+/// Whether the caller may have containers started on a host.
+pub(crate) fn may_place(caller: &Caller, host: &Host) -> bool {
+    caller.scope().is_none_or(|scope| scope.allows_placement(&host.labels))
+}
+
+/// Whether the caller may give a project a domain. A name belongs to the scope that has it, with all its paths, and a
+/// wildcard reserves the names that it covers.
+pub(crate) fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) -> Option<String> {
+    let is_own = |claim: &&Claim<'_>| scope.allows_project(&claim.project.project.name);
+    if claims.iter().filter(is_own).any(|it| it.domain.key() == new.key()) {
+        return None;
+    }
+    if new.name.starts_with('*') {
+        return Some(format!("{ASK} add the wildcard domain {new}"));
+    }
+    let covers =
+        |name: &str| name == new.name || name.strip_prefix('*').is_some_and(|it| new.name.ends_with(it));
+    let is_taken = claims.iter().any(|it| !is_own(&it) && covers(&it.domain.name));
+    is_taken.then(|| format!("domain {} is used outside your scope", new.name))
+}
+
+/// Networks and volumes, by the names that they have on a host.
+#[derive(Default)]
+struct Names {
+    networks: Vec<String>,
+    volumes: Vec<String>,
+}
+
+impl Names {
+    fn add(&mut self, world: &ProjectWorld) {
+        let project = &world.project;
+        let networks = project.networks.iter().chain(world.networks.iter().map(|it| &it.spec));
+        self.networks.extend(networks.map(|it| it.global_name(&project.name)));
+        self.volumes.extend(project.volumes.iter().filter_map(|it| Some(it.engine_name.clone()?.1)));
+        self.volumes.extend(world.volumes.iter().map(|it| engine_volume_name(world, it)));
+    }
+}
+
+/// Whether a name is `PROJECT_NAME` for a project of the scope, and cannot be another project's default network.
+fn is_named_within(scope: &Scope, name: &str) -> bool {
+    match name.strip_suffix("_default") {
+        Some(project) => scope.allows_project(project),
+        None => name.match_indices('_').any(|(at, _)| scope.allows_project(&name[..at])),
+    }
+}
+
+/// Why a scope may not deploy these files. If it may, their services are limited to its hosts.
+pub(crate) async fn confine(
+    context: &Context,
+    scope: &Scope,
+    project: &str,
+    compose: &mut compose::Project,
+) -> Result<Vec<String>, StoreError> {
+    let placement = scope.placement();
+    if placement.is_empty() {
+        return Ok(vec!["this token and its owner have no hosts in common; create a new token".to_owned()]);
+    }
+    let mut refusals = shared_refusals(&context.store, scope, project, compose).await?;
+    let snapshot = context.services.ingress.snapshot().await?;
+    let claims = snapshot.rows.domains.claims();
+    for service in &mut compose.services {
+        let spec = &mut service.spec;
+        let domains = spec.domains.iter().filter_map(|it| domain_refusal(scope, &claims, it));
+        let own = service_refusals(context, scope, spec).into_iter().chain(domains);
+        refusals.extend(own.map(|why| format!("{}: {why}", service.name)));
+        if !scope.allows_placement(&model::Labels::new()) {
+            spec.placement.scope = placement.iter().cloned().collect();
+        }
+    }
+    Ok(refusals)
+}
+
+async fn shared_refusals(
+    store: &Store,
+    scope: &Scope,
+    project: &str,
+    compose: &compose::Project,
+) -> Result<Vec<String>, StoreError> {
+    let (mut own, mut foreign) = (Names::default(), Names::default());
+    for other in store.projects().await? {
+        let names = match other.name == project {
+            true => &mut own,
+            false if scope.allows_project(&other.name) => continue,
+            false => &mut foreign,
+        };
+        store.project(other.id.as_str()).await?.iter().for_each(|world| names.add(world));
+    }
+    let shared = || compose.services.iter().map(|it| &it.spec.shared);
+    let networks = compose.networks.iter().chain(shared().flat_map(|it| &it.networks));
+    let networks = networks.map(|it| ("network", it.global_name(project), &own.networks, &foreign.networks));
+    let volumes = compose.volumes.iter().chain(shared().flat_map(|it| &it.volumes));
+    let volumes = volumes
+        .filter_map(|it| it.engine_name.clone())
+        .filter(|(origin, _)| *origin != VolumeOrigin::Anonymous);
+    let mut refusals = Vec::new();
+    for (kind, name, own, foreign) in
+        networks.chain(volumes.map(|(_, name)| ("volume", name, &own.volumes, &foreign.volumes)))
+    {
+        let why = format!(
+            "the {kind} {name} may belong to another scope; name it {project}_NAME, or have an operator without a scope deploy it once"
+        );
+        if !own.contains(&name)
+            && (foreign.contains(&name) || !is_named_within(scope, &name))
+            && !refusals.contains(&why)
+        {
+            refusals.push(why);
+        }
+    }
+    Ok(refusals)
+}
+
+fn service_refusals(context: &Context, scope: &Scope, spec: &ServiceSpec) -> Vec<String> {
+    let mut refusals: Vec<_> =
+        spec.needed_host_access().iter().map(|it| format!("{ASK} deploy {it}")).collect();
+    if spec.host_access && refusals.is_empty() {
+        refusals.push(format!("{ASK} allow host access"));
+    }
+    let foreign =
+        spec.container.images().filter(|it| is_foreign_image(context, scope, it.registry(), it.repository()));
+    refusals.extend(foreign.map(|it| format!("the image {} is outside your scope", it.repository())));
+    refusals
+}
+
+/// Whether an image is in the built-in registry, under another scope's project.
+pub(crate) fn is_foreign_image(context: &Context, scope: &Scope, registry: &str, repository: &str) -> bool {
+    let url = &context.about.public_url;
+    let address =
+        url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let is_here =
+        [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry.trim_end_matches(":443"));
+    is_here && !scope.allows_repository(repository)
+}
+
+/// Refuses new labels of a host that move it out of the scope or across another one's border.
+pub(crate) async fn check_host_labels(
+    store: &Store,
+    scope: &Scope,
+    host: &Host,
+    labels: &model::Labels,
+) -> Result<(), ApiError> {
+    let scopes = store.scopes().await?;
+    let crosses =
+        |set: &LabelSet| !scope.allows_host(set.labels()) && set.matches(&host.labels) != set.matches(labels);
+    if !scope.allows_host(labels) || scopes.iter().flat_map(|it| &it.hosts).any(crosses) {
+        return Err(ApiError::forbidden(format!("{ASK} move a host into or out of a scope")));
+    }
+    // Another project's selector would send its containers and secrets here.
+    for project in store.projects().await?.iter().filter(|it| !scope.allows_project(&it.name)) {
+        let releases = store.project(project.id.as_str()).await?.map(|it| it.releases).unwrap_or_default();
+        let relabelled = Host { labels: labels.clone(), ..host.clone() };
+        let admits = |release: &Release, host: &Host| scheduler::place::admits(&release.spec.placement, host);
+        if releases.values().any(|it| admits(it, &relabelled) && !admits(it, host)) {
+            return Err(ApiError::forbidden(format!(
+                "a service outside your scope selects these labels; {ASK} set them"
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl Runtime {
+    /// Whether every project on a host is in the scope.
+    pub async fn has_whole_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
+        let projects = self.services.store.projects_on(host.id.clone()).await?;
+        Ok(projects.iter().all(|it| scope.allows_project(&it.project.name)))
+    }
+
+    /// Whether a DNS name is used, and only by projects of the scope.
+    pub async fn has_domain(&self, scope: &Scope, name: &str) -> Result<bool, StoreError> {
+        let Ok(domain) = model::service::domain::parse(name) else { return Ok(false) };
+        let snapshot = self.services.ingress.snapshot().await?;
+        let mut claims = snapshot.rows.domains.claims();
+        claims.retain(|it| it.domain.name == domain.name);
+        Ok(!claims.is_empty() && claims.iter().all(|it| scope.allows_project(&it.project.project.name)))
+    }
+}

@@ -1,0 +1,99 @@
+//! Scopes as conditions in SQL, and what has to be looked up to apply one.
+
+use std::collections::BTreeSet;
+
+use model::scope::Pattern;
+use model::{AssignmentId, Scope, Selector};
+use rusqlite::types::Value as Sql;
+
+use crate::error::StoreError;
+use crate::sql::Connection;
+use crate::store::Store;
+
+impl Store {
+    /// The scopes of all users, and of the API tokens that are not revoked.
+    pub async fn scopes(&self) -> Result<Vec<Scope>, StoreError> {
+        self.read(|reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT scope FROM account UNION SELECT scope FROM api_token WHERE revoked_at IS NULL",
+            )?;
+            let mut all = Vec::new();
+            for text in statement.query_map([], |row| row.get(0))? {
+                all.extend(crate::accounts::scope(text?)?);
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    /// The assignments of a scope's configurations that cannot reach an agent outside it.
+    pub async fn assignments_in(&self, scope: Scope) -> Result<BTreeSet<AssignmentId>, StoreError> {
+        self.read(move |reader| assignments(&reader.conn, &scope)).await
+    }
+}
+
+fn assignments(conn: &Connection, scope: &Scope) -> Result<BTreeSet<AssignmentId>, StoreError> {
+    let sql = "SELECT a.id, a.selector, c.name FROM assignment a JOIN config c ON c.id = a.config_id";
+    let mut statement = conn.prepare_cached(sql)?;
+    let (mut rows, mut found) = (statement.query([])?, BTreeSet::new());
+    while let Some(row) = rows.next()? {
+        let selector = Selector::parse(&row.get::<_, String>(1)?);
+        if scope.allows_config(&row.get::<_, String>(2)?)
+            && selector.is_ok_and(|it| scope.allows_selector(&it))
+        {
+            found.insert(AssignmentId(row.get(0)?));
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a column is `before`, then a name that a pattern matches, then its end or a slash. Patterns have no
+/// character that SQL or its placeholders would read.
+pub(crate) fn named(column: &str, before: &str, patterns: &BTreeSet<Pattern>) -> String {
+    any(patterns.iter().map(|pattern| {
+        let name = pattern.as_str();
+        let start =
+            name.strip_suffix('*').map_or_else(|| format!("{before}{name}/"), |it| format!("{before}{it}"));
+        format!("substr({column} || '/', 1, {}) = '{start}'", start.len())
+    }))
+}
+
+/// Whether the agent with the instance_uid `uid` is in a scope. The values are added to `values`.
+pub(crate) fn labelled(uid: &str, scope: &Scope, values: &mut Vec<Sql>) -> String {
+    let has_label = format!(
+        " AND EXISTS (SELECT 1 FROM agent_label l WHERE l.uid = {uid} AND l.key = ? AND l.value = ?)"
+    );
+    let labels = scope.agents.iter().flat_map(|set| set.labels());
+    values.extend(labels.flat_map(|(key, value)| [key, value]).cloned().map(Sql::Text));
+    any(scope.agents.iter().map(|set| format!("(TRUE{})", has_label.repeat(set.labels().len()))))
+}
+
+fn any(conditions: impl IntoIterator<Item = String>) -> String {
+    format!("(FALSE{})", conditions.into_iter().map(|it| format!(" OR {it}")).collect::<String>())
+}
+
+/// The condition for the audit entries about a scope's objects. Its values are added to `values`.
+pub(crate) fn audited(conn: &Connection, scope: &Scope, values: &mut Vec<Sql>) -> Result<String, StoreError> {
+    let of_project = |kind: &str| named("object", kind, &scope.projects);
+    let mut all = Vec::from(["project/", "service/", "secret/", "volume/", "image/"].map(of_project));
+    // A project's file is config/PROJECT/NAME.
+    all.push(format!("(object LIKE 'config/%/%' AND {})", of_project("config/")));
+    all.push(format!("(object NOT LIKE 'config/%/%' AND {})", named("object", "config/", &scope.configs)));
+    all.push(named("object", "config-secret/", &scope.configs));
+    all.push(format!(
+        "object IN (SELECT 'deployment/' || d.id FROM deployment d JOIN project p ON p.id = d.project_id WHERE {})",
+        named("p.name", "", &scope.projects)
+    ));
+    all.push(format!(
+        "object IN (SELECT 'task/' || t.id FROM task t WHERE {})",
+        named("t.project", "", &scope.projects)
+    ));
+    let ids: String = assignments(conn, scope)?.iter().map(|id| format!(", 'assignment/{id}'")).collect();
+    all.push(format!("object IN (''{ids})"));
+    let uid =
+        conn.dialect("unhex(substr(object, 7), '-')", "decode(replace(substr(object, 7), '-', ''), 'hex')");
+    let sets = labelled(uid, scope, values);
+    let is_agent = "object LIKE 'agent/________-____-____-____-____________'";
+    all.push(format!("CASE WHEN {is_agent} THEN {sets} ELSE FALSE END"));
+    Ok(any(all))
+}
