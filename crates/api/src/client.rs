@@ -3,6 +3,7 @@
 
 mod access;
 mod agent_trust;
+mod alerts;
 mod assignments;
 mod availability;
 mod builds;

@@ -4,6 +4,7 @@
 
 pub mod adoption;
 pub mod agents;
+pub mod alerts;
 pub mod api_tokens;
 pub mod assignments;
 pub mod audit;

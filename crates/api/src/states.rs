@@ -28,6 +28,10 @@ fn one_of(values: Vec<String>) -> RefOr<Schema> {
 
 publish! {
     ActorKind = states::ActorKind::ALL,
+    AlertChannelKind = model::alert::ChannelKind::ALL,
+    AlertRuleName = model::alert::Rule::ALL,
+    AlertSeverity = model::alert::Severity::ALL,
+    AlertState = model::alert::State::ALL,
     Area = states::Area::ALL,
     AssignmentKind = states::AssignmentKind::ALL,
     AssignmentState = model::AssignmentState::ALL,

@@ -130,7 +130,7 @@ pub(crate) struct Configs {
     offers: offers::Common,
     /// What the rollouts under way last said about themselves.
     statuses: Mutex<HashMap<AssignmentId, Status>>,
-    telemetry: crate::telemetry::Telemetry,
+    pub(crate) telemetry: crate::telemetry::Telemetry,
     wake: Notify,
     peers: Arc<Peers>,
     /// Whether this server runs the rollouts.

@@ -2,6 +2,7 @@
 //! `runtime` and `context` assemble the features, and `opamp` is the protocol handler that passes reports to them.
 
 mod agents;
+mod alerts;
 mod cluster;
 mod components;
 mod configs;

@@ -176,6 +176,7 @@ impl Runtime {
     /// Starts the rollouts and the other tasks that only the leader runs.
     pub fn lead(&self, base: &server_base::Context) {
         self.configs.lead();
+        crate::alerts::start(base, &self.server);
         base.spawn(trust::task::prune(self.store.clone()));
         base.spawn(crate::restarts::run(self.server.clone()));
         base.spawn(agents::expiry::run(self.clone()));

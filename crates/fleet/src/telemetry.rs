@@ -18,6 +18,8 @@ pub(crate) use window::Window;
 
 /// How long samples are kept.
 const RETENTION: Duration = Duration::from_secs(600);
+/// One slow export is no stall.
+const STALLED_SAMPLES: usize = 3;
 
 /// The window of each agent that reported within the retention time.
 #[derive(Debug, Default)]
@@ -42,6 +44,22 @@ impl Telemetry {
     pub(crate) fn latest(&self) -> Vec<(InstanceUid, Sample)> {
         let all = lock(&self.0);
         all.iter().filter_map(|(uid, window)| Some((*uid, *lock(window).samples().last()?))).collect()
+    }
+
+    /// The agents with an exporter that, in each of its latest samples, sent nothing from its queue or dropped more than
+    /// it sent.
+    pub(crate) fn stalled(&self, limit: usize) -> Vec<InstanceUid> {
+        let is_stalled = |window: &Window| {
+            let failing = |it: &Sample| it.exporters.stalled | it.exporters.losing;
+            let latest = window.samples().last_chunk::<STALLED_SAMPLES>();
+            latest.is_some_and(|samples| samples.iter().fold(u64::MAX, |all, it| all & failing(it)) != 0)
+        };
+        lock(&self.0)
+            .iter()
+            .filter(|(_, window)| is_stalled(&lock(window)))
+            .map(|(uid, _)| *uid)
+            .take(limit)
+            .collect()
     }
 
     /// Forgets agents that have stopped reporting.

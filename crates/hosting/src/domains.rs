@@ -1,6 +1,7 @@
 //! Domains, ingress hosts and certificates. Every ingress host needs the routes of every project, so they are computed
 //! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
 
+pub(crate) mod alerts;
 mod certificates;
 pub(crate) mod conflicts;
 mod dns01;

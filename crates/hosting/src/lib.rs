@@ -1,6 +1,7 @@
 //! The server side of hosting. One module is one feature, with its logic, routes and background task. `live` holds
 //! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
 
+mod alerts;
 mod availability;
 mod builds;
 mod context;
@@ -102,6 +103,7 @@ impl Runtime {
         base.spawn(self.services.ingress.clone().solve_dns_challenges());
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
+        alerts::start(&self.context(base.clone()));
         base.spawn(tasks::run(self.services.clone()));
         base.spawn(registry::run(self.context(base.clone())));
         base.spawn(upgrades::run(self.context(base.clone())));

@@ -6,6 +6,7 @@
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
+pub(crate) mod alerts;
 mod backup;
 mod manifest;
 mod parts;

@@ -10,6 +10,7 @@
 pub mod states;
 
 pub mod agent;
+pub mod alert;
 pub mod api_token;
 pub mod assignment;
 pub mod attribute;

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod agent;
+pub(crate) mod alerts;
 pub(crate) mod certificates;
 pub(crate) mod contexts;
 pub(crate) mod operations;
@@ -174,6 +175,8 @@ pub(crate) enum Command {
     Images(images::ImagesArgs),
     /// Show the servers that share the database
     Cluster(cluster::ClusterArgs),
+    /// Show what is wrong, and manage notifications
+    Alerts(alerts::AlertsArgs),
     /// Send signed notifications about failures
     Webhooks(webhooks::WebhooksArgs),
     /// Run a Collector or another program under OpAMP management

@@ -5,6 +5,7 @@ mod admin;
 pub(crate) mod agent;
 mod agent_commands;
 mod agents;
+mod alerts;
 mod api_tokens;
 mod apply;
 mod archive;
@@ -47,6 +48,7 @@ pub(crate) use admin::admin;
 #[cfg(target_os = "linux")]
 pub(crate) use agent::agent;
 pub(crate) use agents::agents;
+pub(crate) use alerts::alerts;
 pub(crate) use api_tokens::api_tokens;
 pub(crate) use archive::{backup, restore};
 pub(crate) use assignments::assignments;

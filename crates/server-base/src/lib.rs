@@ -1,6 +1,7 @@
 //! What the fleet and hosting products share on the server: authentication, the audit log, the CA, sealed secrets,
 //! events, webhooks, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
 
+pub mod alerts;
 mod audit;
 pub mod auth;
 pub mod blobs;
@@ -32,6 +33,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .routes(routes!(blobs::missing))
         .routes(routes!(blobs::put))
         .routes(routes!(events::routes::follow))
+        .merge(alerts::router())
         .merge(auth::routes::router())
         .merge(webhooks::routes::router())
 }
@@ -48,6 +50,7 @@ pub fn start(context: &Context) {
 pub fn lead(context: &Context) {
     context.spawn(auth::task::run(context.store.clone()));
     context.spawn(blobs::expire(context.store.clone()));
+    context.spawn(alerts::notifier::run(context.store.clone()));
     context.spawn(webhooks::run(context.clone()));
 }
 

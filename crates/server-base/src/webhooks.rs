@@ -1,5 +1,9 @@
-//! Signed webhooks. Features queue events in the store's outbox; the task here delivers them at least once.
+//! Signed webhooks and alert channels. Features queue events and messages in the store's outbox; the task here delivers
+//! them at least once.
 
+pub(crate) mod endpoint;
+mod mail;
+mod payloads;
 pub(crate) mod routes;
 mod send;
 
@@ -16,6 +20,8 @@ use crate::{clock, random};
 const POLL: Duration = Duration::from_secs(1);
 /// Seconds to wait after each failed attempt: about a day in all.
 const BACKOFF: [u64; 8] = [2, 10, 60, 300, 1_800, 7_200, 21_600, 57_600];
+/// Alerts are retried without end, at the delay after this many attempts.
+const ALERT_ATTEMPTS: u32 = 4;
 
 /// Delivers what is due, one request at a time per webhook, so that a slow receiver delays only itself.
 pub(crate) async fn run(context: Context) {
@@ -44,16 +50,28 @@ pub(crate) async fn run(context: Context) {
 async fn deliver(context: Context, delivery: Delivery) {
     let mut delivery = send::attempt(&context, delivery).await;
     if let Some(error) = &delivery.error {
-        delivery.due_at =
-            retry_delay(delivery.attempts, random::number(100)).map(|it| clock::now().after(it));
+        delivery.due_at = next_attempt(&delivery, random::number(100)).map(|it| clock::now().after(it));
         let next = if delivery.due_at.is_some() { "will retry" } else { "giving up" };
         tracing::warn!(webhook = delivery.webhook, "cannot deliver {}: {error}; {next}", delivery.event);
     }
+    let is_alert = delivery.is_alert();
     if let Err(error) = context.store.record_attempt(delivery).await {
         tracing::error!(%error, "cannot record a webhook delivery");
         // The delivery is still due: do not flood the receiver.
         tokio::time::sleep(Duration::from_mins(1)).await;
     }
+    if is_alert {
+        context.hub.alerts_changed();
+    }
+}
+
+/// An alert is given up only if the receiver keeps rejecting its content, since it holds up those behind it.
+fn next_attempt(failed: &Delivery, jitter: u64) -> Option<Duration> {
+    if !failed.is_alert() {
+        return retry_delay(failed.attempts, jitter);
+    }
+    let is_rejected = matches!(failed.status, Some(400 | 413 | 422)) && failed.attempts > ALERT_ATTEMPTS;
+    retry_delay(failed.attempts.min(ALERT_ATTEMPTS), jitter).filter(|_| !is_rejected)
 }
 
 /// The delay after this many failed attempts, plus `jitter` thousandths; `None` after the last.
@@ -72,5 +90,19 @@ mod tests {
         assert!(delays.is_sorted() && delays.len() == 8, "{delays:?}");
         assert_eq!(delays.iter().sum::<Duration>().as_secs() / 3600, 24);
         assert_eq!(retry_delay(2, 99), Some(Duration::from_millis(10_990)));
+    }
+
+    #[test]
+    fn an_alert_is_retried_until_its_content_is_rejected() {
+        let next = |event: &str, status| {
+            next_attempt(
+                &Delivery { event: event.to_owned(), attempts: 1_000, status, ..Delivery::default() },
+                0,
+            )
+        };
+        for status in [None, Some(401), Some(429), Some(503)] {
+            assert_eq!(next("alert.firing", status), Some(Duration::from_mins(5)));
+        }
+        assert_eq!((next("alert.firing", Some(400)), next("host.offline", None)), (None, None));
     }
 }

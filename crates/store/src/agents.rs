@@ -32,6 +32,7 @@ mod select;
 mod slots;
 mod statements;
 mod targets;
+mod trouble;
 pub mod write;
 
 pub use cursor::{Cursor, InvalidCursor};
@@ -45,4 +46,5 @@ pub use preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use row::AgentBinding;
 pub(crate) use statements::Statements;
+pub use trouble::{Troubled, TroubledAgents};
 pub use write::{AgentWrite, Mark, Replaced, SessionStart, WriteReport};

@@ -9,6 +9,7 @@
 
 pub mod accounts;
 pub mod agents;
+pub mod alerts;
 pub mod answers;
 pub mod api_tokens;
 pub mod assignments;

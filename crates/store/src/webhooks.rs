@@ -17,7 +17,7 @@ const HISTORY: i64 = 100;
 const BACKLOG: i64 = 10_000;
 /// Longer summaries are truncated.
 const MAX_SUMMARY: usize = 2_000;
-const DELIVERY: &str =
+pub(crate) const DELIVERY: &str =
     "SELECT webhook, number, event, summary, data, created_at, due_at, attempts, attempted_at, status, error";
 
 /// What a webhook can subscribe to.
@@ -129,6 +129,13 @@ pub struct Delivery {
     pub error: Option<String>,
 }
 
+impl Delivery {
+    /// Whether it is a message for an alert channel.
+    pub fn is_alert(&self) -> bool {
+        self.event.starts_with("alert.")
+    }
+}
+
 /// Queues an event for every webhook that subscribes to it.
 pub(crate) fn raise(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), StoreError> {
     let kind = event.kind.as_str();
@@ -214,12 +221,13 @@ impl Store {
         .await
     }
 
-    /// The oldest due delivery of each webhook.
+    /// The oldest due delivery of each webhook. Alerts keep their order: none overtakes one that waits for a retry.
     pub async fn due_deliveries(&self, now: UnixMillis) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
             let sql = format!(
-                "{DELIVERY} FROM webhook_delivery WHERE (webhook, number) IN
-                 (SELECT webhook, min(number) FROM webhook_delivery WHERE due_at <= $1 GROUP BY webhook)"
+                "{DELIVERY} FROM webhook_delivery WHERE due_at <= $1 AND (webhook, number) IN
+                 (SELECT webhook, min(number) FROM webhook_delivery
+                  WHERE due_at IS NOT NULL AND (due_at <= $1 OR event LIKE 'alert.%') GROUP BY webhook)"
             );
             let mut statement = reader.conn.prepare_cached(&sql)?;
             Ok(statement.query_map([now.0], delivery)?.collect::<Result<_, _>>()?)
@@ -242,7 +250,7 @@ impl Store {
 }
 
 fn webhooks(conn: &crate::sql::Connection) -> Result<Vec<Webhook>, StoreError> {
-    let sql = "SELECT name, origin, events, created_by, created_at FROM webhook ORDER BY name";
+    let sql = "SELECT name, origin, events, created_by, created_at FROM webhook WHERE channel IS NULL ORDER BY name";
     let mut statement = conn.prepare_cached(sql)?;
     let rows = statement.query_map([], |row| {
         Ok(Webhook {
@@ -256,7 +264,7 @@ fn webhooks(conn: &crate::sql::Connection) -> Result<Vec<Webhook>, StoreError> {
     Ok(rows.collect::<Result<_, _>>()?)
 }
 
-fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
+pub(crate) fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
     let sql =
         "INSERT INTO webhook_delivery (webhook, number, event, summary, data, created_at, due_at, attempts)
                VALUES ($1, (SELECT coalesce(max(number), 0) + 1 FROM webhook_delivery WHERE webhook = $1),
@@ -269,7 +277,7 @@ fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
     Ok(number)
 }
 
-fn delivery(row: &Row<'_>) -> sql::Result<Delivery> {
+pub(crate) fn delivery(row: &Row<'_>) -> sql::Result<Delivery> {
     Ok(Delivery {
         webhook: row.get(0)?,
         number: row.get(1)?,

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use fleet::metrics::OUTCOMES;
 use hosting::metrics::Hosting;
 use model::ConfigState;
+use model::alert::Severity;
 use opamp_server::Transport;
 use opamp_server::traffic::{Count, Flow, Reason};
 use prometheus_client::collector::Collector;
@@ -89,6 +90,9 @@ impl Snapshot {
             u8::from(self.hosting.is_some()).into(),
         )?;
         let Some(hosting) = &self.hosting else { return Ok(()) };
+        let firing = |severity| self.firing.iter().filter(|it| **it == severity).count() as u64;
+        let firing = Severity::ALL.map(|it| (it.as_str(), firing(it)));
+        page.gauges("muster_alerts_firing", "Firing alerts, by severity", "severity", firing)?;
         let Hosting {
             hosts,
             adopting,

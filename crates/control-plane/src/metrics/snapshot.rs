@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use fleet::metrics::Metrics;
 use hosting::metrics::Hosting;
 use model::ConfigState;
+use model::alert::{Severity, State};
 use server_base::Context;
 use server_base::cluster::Cluster;
 use store::{AgentCounts, StoreError};
@@ -21,6 +22,8 @@ pub(crate) struct Snapshot {
     pub(super) configs: HashMap<ConfigState, u64>,
     /// `None` on a server that does not lead.
     pub(super) hosting: Option<Hosting>,
+    /// The severities of the firing alerts.
+    pub(super) firing: Vec<Severity>,
     pub(super) servers: usize,
     /// Live sessions over WebSocket and over HTTP.
     pub(super) sessions: [u64; 2],
@@ -53,7 +56,9 @@ impl Snapshot {
             name.push(suffix);
             std::fs::metadata(name).map_or(0, |file| file.len())
         };
+        let firing = store.current_alerts().await?.into_iter().filter(|it| it.state() == State::Firing);
         Ok(Self {
+            firing: firing.map(|it| it.condition.rule.severity()).collect(),
             version: base.about.version.clone(),
             agents: store.agent_counts().await?,
             configs: store.config_counts().await?,

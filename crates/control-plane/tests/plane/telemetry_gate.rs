@@ -22,23 +22,28 @@ service: {pipelines: {logs: {receivers: [otlp], exporters: [otlp/a]}}}
 
 /// An export in which `otlp/a` has sent 500 log records in its first 10 seconds.
 fn export() -> Vec<u8> {
+    counted("otelcol_exporter_sent_log_records", 1)
+}
+
+/// An export in which a counter of `otlp/a` has risen by 500 in each of its 10-second intervals.
+pub(crate) fn counted(name: &str, intervals: u32) -> Vec<u8> {
     let id = AnyValue { value: Some(any_value::Value::StringValue("otlp/a".into())) };
     let point = otlp::NumberDataPoint {
         attributes: vec![KeyValue { key: "exporter".into(), value: Some(id), ..Default::default() }],
         start_time_unix_nano: 1_000_000_000,
-        time_unix_nano: 11_000_000_000,
-        value: Some(otlp::number_data_point::Value::AsInt(500)),
+        time_unix_nano: 1_000_000_000 + u64::from(intervals) * 10_000_000_000,
+        value: Some(otlp::number_data_point::Value::AsInt(500 * i64::from(intervals))),
         ..Default::default()
     };
     let sum = otlp::Sum { data_points: vec![point], aggregation_temporality: 2, is_monotonic: true };
-    let name = "otelcol_exporter_sent_log_records".into();
+    let name = name.into();
     let metrics = vec![otlp::Metric { name, data: Some(otlp::metric::Data::Sum(sum)), ..Default::default() }];
     let scope_metrics = vec![otlp::ScopeMetrics { metrics, ..Default::default() }];
     let resource_metrics = vec![otlp::ResourceMetrics { scope_metrics, ..Default::default() }];
     otlp::MetricsData { resource_metrics }.encode_to_vec()
 }
 
-async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnectionSettings {
+pub(crate) async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnectionSettings {
     let offer = found("an offer", async || agent.poll().await.connection_settings).await;
     let (last_connection_settings_hash, status) =
         (offer.hash, wire::ConnectionSettingsStatuses::Applied.into());
@@ -50,7 +55,7 @@ async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnectionSettings {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn own_metrics_need_the_agents_own_credential_and_feed_its_graph() {
+pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_graph() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let operator = first(&world).await;

@@ -1,5 +1,7 @@
 //! Webhooks against a loopback receiver: signatures, retries across a restart, subscriptions and the hosting events.
 
+mod alerts;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -24,6 +26,7 @@ const PATH: &str = "/services/credential-in-path";
 
 #[derive(Debug, Clone)]
 struct Request {
+    target: String,
     headers: BTreeMap<String, String>,
     body: String,
 }
@@ -31,6 +34,8 @@ struct Request {
 impl Request {
     async fn read(stream: &mut BufReader<TcpStream>) -> Option<Self> {
         let (mut headers, mut line) = (BTreeMap::new(), String::new());
+        stream.read_line(&mut line).await.ok()?;
+        let target = std::mem::take(&mut line).split(' ').nth(1)?.to_owned();
         while stream.read_line(&mut line).await.ok()? > 2 {
             headers.extend(
                 line.trim().split_once(": ").map(|(name, value)| (name.to_owned(), value.to_owned())),
@@ -39,7 +44,7 @@ impl Request {
         }
         let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
         stream.read_exact(&mut body).await.ok()?;
-        Some(Self { headers, body: String::from_utf8(body).ok()? })
+        Some(Self { target, headers, body: String::from_utf8(body).ok()? })
     }
 
     fn json(&self) -> Value {

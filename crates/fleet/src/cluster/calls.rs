@@ -40,6 +40,7 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         )
         .route(route::RETRY, post(retry))
         .route(route::SESSIONS, post(find_sessions))
+        .route(route::STALLED, post(async |State(server): Agents| Json(crate::alerts::stalled(&server))))
         .route(route::SYNC, post(sync))
         .route(
             route::VALIDATE,

@@ -221,12 +221,13 @@ impl Handler for Endpoint {
         if matches!(why, Disconnect::Goodbye) {
             self.configs.departed(agent);
         }
+        let is_orderly = matches!(why, Disconnect::Goodbye | Disconnect::Renamed(_));
         let now = clock::now();
         let heard = clock::of_system(agent.last_heard());
         let make = || self.write_of(agent, agent.data().session(), heard);
         self.outgoing.push(agent, make, |write| {
             write.last_seen = heard;
-            write.mark = Some(Mark::Disconnected(now));
+            write.mark = Some(if is_orderly { Mark::Departed(now) } else { Mark::Disconnected(now) });
         });
     }
 
@@ -258,7 +259,7 @@ impl Endpoint {
         self.outgoing.push(agent, make, |write| {
             write.last_seen = heard;
             // Once it is gone, it is gone.
-            if !matches!(write.mark, Some(Mark::Disconnected(_))) {
+            if !matches!(write.mark, Some(Mark::Disconnected(_) | Mark::Departed(_))) {
                 write.mark = Some(mark);
             }
         });

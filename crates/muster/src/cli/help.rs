@@ -45,7 +45,10 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     ("Access", &["login", "logout", "whoami", "context", "passwd", "users", "api-tokens", "audit"]),
-    ("Server", &["server", "dev", "cluster", "backup", "restore", "doctor", "webhooks", "admin", "bench"]),
+    (
+        "Server",
+        &["server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "webhooks", "admin", "bench"],
+    ),
     ("Other", &["completion", "version"]),
 ];
 

@@ -74,6 +74,6 @@ fn delivery_row(it: &WebhookDelivery) -> Vec<String> {
     vec![it.created_at.clone(), safe(&it.event), state(it), it.attempts.to_string(), next, safe(&it.text)]
 }
 
-fn state(it: &WebhookDelivery) -> String {
+pub(super) fn state(it: &WebhookDelivery) -> String {
     safe(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
 }

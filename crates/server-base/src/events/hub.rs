@@ -50,6 +50,8 @@ pub enum Noun {
     Hosts,
     /// Projects, by name.
     Projects,
+    /// Alerts, their rules, silences and channels. It names none.
+    Alerts,
 }
 
 impl Noun {
@@ -59,6 +61,7 @@ impl Noun {
             Self::Configs => "configs",
             Self::Hosts => "hosts",
             Self::Projects => "projects",
+            Self::Alerts => "alerts",
         }
     }
 }
@@ -157,6 +160,11 @@ impl Hub {
     /// Notes that projects changed.
     pub fn projects_changed(&self, names: impl IntoIterator<Item = String>) {
         self.named_changed(Noun::Projects, names);
+    }
+
+    /// Notes that alerts, their rules, silences or channels changed.
+    pub fn alerts_changed(&self) {
+        self.named_changed(Noun::Alerts, []);
     }
 
     fn named_changed(&self, noun: Noun, names: impl IntoIterator<Item = String>) {

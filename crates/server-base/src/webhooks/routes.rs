@@ -4,17 +4,16 @@ use api::webhooks::{CreatedWebhook, NewWebhook, Webhook, WebhookDelivery, Webhoo
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use model::Role;
 use model::states::DeliveryState;
 use serde_json::json;
+use store::AuditEntry;
 use store::webhooks::{self as stored, Delivery, EventKind};
-use url::Url;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::send::{self, Endpoint};
+use super::endpoint::Endpoint;
+use super::send;
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
@@ -23,7 +22,6 @@ use crate::http::request::{Body, PathPart};
 
 const MAX_WEBHOOKS: usize = 100;
 const MAX_NAME: usize = 63;
-const MAX_URL: usize = 4096;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -57,7 +55,8 @@ async fn create(
     Body(new): Body<NewWebhook>,
 ) -> Result<(StatusCode, Json<CreatedWebhook>), ApiError> {
     caller.require(Role::Admin)?;
-    let url = validate(&new)?;
+    validate(&new)?;
+    let (endpoint, origin) = Endpoint::http(&new.url)?;
     if context.store.webhooks().await?.len() >= MAX_WEBHOOKS {
         return Err(ApiError::conflict(format!(
             "there are already {MAX_WEBHOOKS} webhooks; remove one first"
@@ -66,18 +65,14 @@ async fn create(
     let NewWebhook { name, mut events, .. } = new;
     events.sort();
     events.dedup();
-    let (origin, created_by) = (url.origin().ascii_serialization(), caller.name());
-    let key = crate::random::bytes().map_err(|error| ApiError::internal(&error))?;
-    let endpoint = json!(Endpoint { url: url.into(), key }).to_string();
-    let sealed = context.sealer.seal(&stored::Webhook::sealed_as(&name), endpoint.as_bytes());
-    let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
+    let (sealed, created_by) = (endpoint.seal(&context, &name)?, caller.name());
     let details = json!({"origin": origin, "events": events});
     let entry = caller.entry("webhook.create", format!("webhook/{name}")).with(None, Some(details));
     let webhook = stored::Webhook { name, origin, events, created_by, created_at: entry.at };
     if !context.store.create_webhook(webhook.clone(), sealed, entry).await? {
         return Err(ApiError::conflict(format!("webhook {:?} already exists", webhook.name)));
     }
-    let secret = format!("whsec_{}", STANDARD.encode(key));
+    let secret = endpoint.signing_secret();
     Ok((StatusCode::CREATED, Json(CreatedWebhook { item: item(webhook, None), secret })))
 }
 
@@ -91,6 +86,7 @@ async fn delete(
     PathPart(name): PathPart,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
+    require_exists(&context, &name).await?;
     let entry = caller.entry("webhook.delete", format!("webhook/{name}"));
     match context.store.delete_webhook(name.clone(), entry).await? {
         true => Ok(StatusCode::NO_CONTENT),
@@ -110,7 +106,7 @@ async fn send_test(
     caller.require(Role::Admin)?;
     require_exists(&context, &name).await?;
     let entry = caller.entry("webhook.test", format!("webhook/{name}"));
-    let mut test = Delivery {
+    let test = Delivery {
         event: "webhook.test".to_owned(),
         text: format!("Test of webhook {name}, sent by {}.", caller.name()),
         data: json!({"webhook": name}),
@@ -118,10 +114,19 @@ async fn send_test(
         created_at: clock::now(),
         ..Delivery::default()
     };
-    test.number = context.store.add_delivery(test.clone(), entry).await?;
-    let test = send::attempt(&context, test).await;
-    context.store.record_attempt(test.clone()).await?;
-    Ok(Json(delivery(test)))
+    Ok(Json(send_now(&context, test, entry).await?))
+}
+
+/// Attempts a delivery once, ahead of the queue, and records it.
+pub(crate) async fn send_now(
+    context: &Context,
+    mut it: Delivery,
+    entry: AuditEntry,
+) -> Result<WebhookDelivery, ApiError> {
+    it.number = context.store.add_delivery(it.clone(), entry).await?;
+    let it = send::attempt(context, it).await;
+    context.store.record_attempt(it.clone()).await?;
+    Ok(delivery(it))
 }
 
 /// Lists a webhook's latest 100 deliveries. Requires the admin role.
@@ -139,24 +144,23 @@ async fn deliveries(
     Ok(Json(WebhookDeliveryList { items }))
 }
 
-fn validate(NewWebhook { name, url, events }: &NewWebhook) -> Result<Url, ApiError> {
-    let invalid = |field: &str, detail: String| ApiError::unprocessable(Some(field.to_owned()), detail);
+pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(allowed) {
-        return Err(invalid("name", format!("the name must be 1 to {MAX_NAME} letters, digits, '-' or '_'")));
+        let detail = format!("the name must be 1 to {MAX_NAME} letters, digits, '-' or '_'");
+        return Err(ApiError::unprocessable(Some("name".to_owned()), detail));
     }
+    Ok(())
+}
+
+fn validate(NewWebhook { name, events, .. }: &NewWebhook) -> Result<(), ApiError> {
+    check_name(name)?;
     let known = EventKind::ALL.map(EventKind::as_str);
     if let Some(other) = events.iter().find(|it| !known.contains(&it.as_str())) {
-        return Err(invalid(
-            "events",
-            format!("unknown event {other:?}; expected one of {}", known.join(", ")),
-        ));
+        let detail = format!("unknown event {other:?}; expected one of {}", known.join(", "));
+        return Err(ApiError::unprocessable(Some("events".to_owned()), detail));
     }
-    let parsed =
-        Url::parse(url).ok().filter(|it| matches!(it.scheme(), "http" | "https") && url.len() <= MAX_URL);
-    parsed.ok_or_else(|| {
-        invalid("url", format!("expected an http:// or https:// URL of at most {MAX_URL} bytes"))
-    })
+    Ok(())
 }
 
 async fn require_exists(context: &Context, name: &str) -> Result<(), ApiError> {
@@ -180,7 +184,7 @@ fn item(webhook: stored::Webhook, last: Option<Delivery>) -> Webhook {
     }
 }
 
-fn delivery(it: Delivery) -> WebhookDelivery {
+pub(crate) fn delivery(it: Delivery) -> WebhookDelivery {
     let state = match (it.due_at, it.status, &it.error) {
         (None, Some(_), None) => DeliveryState::Delivered,
         (None, _, Some(_)) => DeliveryState::Failed,

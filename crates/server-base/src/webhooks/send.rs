@@ -1,4 +1,4 @@
-//! One delivery attempt: the payload, its Standard Webhooks signature and the HTTP request.
+//! One delivery attempt: the request for the endpoint's kind, and a webhook's Standard Webhooks signature.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,23 +6,20 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use reqwest::StatusCode;
+use model::alert::ChannelKind;
+use model::alert::notify::Message;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use store::webhooks::{Delivery, Webhook};
+use reqwest::{RequestBuilder, StatusCode};
+use serde_json::{Value, json};
+use store::webhooks::Delivery;
 
+use super::endpoint::Endpoint;
+use super::mail::Mailer;
+use super::payloads;
 use crate::clock;
 use crate::http::context::Context;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The sealed part of a webhook.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Endpoint {
-    pub(super) url: String,
-    pub(super) key: [u8; 32],
-}
 
 /// The `webhook-id` header. The time keeps it unique after a restore.
 pub(super) fn message_id(delivery: &Delivery) -> String {
@@ -32,7 +29,7 @@ pub(super) fn message_id(delivery: &Delivery) -> String {
 /// Sends a delivery once and returns it with the result. Schedules no retry.
 pub(super) async fn attempt(context: &Context, delivery: Delivery) -> Delivery {
     let attempted_at = Some(clock::now());
-    let (status, error) = match post(context, &delivery).await {
+    let (status, error) = match send(context, &delivery).await {
         Ok(status) if status.is_success() => (Some(status), None),
         Ok(status) if status.is_redirection() => {
             (Some(status), Some(format!("HTTP {status}; redirects are not followed")))
@@ -44,28 +41,70 @@ pub(super) async fn attempt(context: &Context, delivery: Delivery) -> Delivery {
     Delivery { due_at: None, attempts, attempted_at, status, error, ..delivery }
 }
 
-async fn post(context: &Context, delivery: &Delivery) -> Result<StatusCode, String> {
-    let name = Webhook::sealed_as(&delivery.webhook);
-    let sealed = context.store.secret(&name).await.map_err(|error| error.to_string())?;
-    let opened = context.sealer.open(&name, &sealed.ok_or("the webhook was deleted")?);
-    let Endpoint { url, key } = serde_json::from_slice(&opened.map_err(|error| error.to_string())?)
-        .map_err(|_| format!("the secret {name} is corrupt"))?;
+async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, String> {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let endpoint = Endpoint::open(context, &delivery.webhook).await?;
+    let (url, link) = (endpoint.url.as_str(), format!("{}/alerts", context.about.public_url));
+    let Some((kind, to)) = &endpoint.channel else {
+        return status(signed(context, &endpoint, delivery)?).await;
+    };
+    let message: Message =
+        serde_json::from_value(delivery.data.clone()).map_err(|_| "the message is corrupt")?;
+    let json = |url: &str, body: Value| post(context, url).map(|it| it.body(body.to_string()));
+    let request = match kind {
+        ChannelKind::Mail => {
+            // SMTP reports success with 2xx as well.
+            let code = Mailer::new(to).map_err(|(_, detail)| detail)?.send(delivery, &message, &link).await?;
+            return StatusCode::from_u16(code).map_err(|error| error.to_string());
+        }
+        ChannelKind::Webhook => signed(context, &endpoint, delivery)?,
+        ChannelKind::Slack => json(url, payloads::slack(&message, &link))?,
+        ChannelKind::Teams => json(url, payloads::teams(&message, &link))?,
+        ChannelKind::Discord => {
+            // Without `wait`, Discord reports success for a message that it drops.
+            let url =
+                url::Url::parse_with_params(url, [("wait", "true")]).map_err(|error| error.to_string())?;
+            json(url.as_str(), payloads::discord(&message, &link))?
+        }
+        ChannelKind::Ntfy => {
+            let (url, topic) = payloads::ntfy_topic(url).ok_or("the URL has no topic")?;
+            let request = json(url.as_str(), payloads::ntfy(&message, &link, &topic))?;
+            match (&to.username, &to.secret) {
+                (Some(user), password) => request.basic_auth(user, password.as_ref()),
+                (None, Some(token)) => request.bearer_auth(token),
+                (None, None) => request,
+            }
+        }
+        ChannelKind::PagerDuty => {
+            json(url, payloads::pagerduty(&message, &link, to.secret.as_deref().unwrap_or_default()))?
+        }
+    };
+    status(request).await
+}
+
+fn post(context: &Context, url: &str) -> Result<RequestBuilder, String> {
+    let request = client(url.starts_with("https:")).map_err(describe)?.post(url);
+    Ok(request
+        .header("content-type", "application/json")
+        .header("user-agent", format!("muster/{}", context.about.version)))
+}
+
+fn signed(context: &Context, endpoint: &Endpoint, delivery: &Delivery) -> Result<RequestBuilder, String> {
     let (id, seconds) = (message_id(delivery), clock::now().0 / 1000);
     let body = payload(delivery, &context.about.public_url);
-    let request = client(url.starts_with("https:"))
-        .map_err(describe)?
-        .post(url)
-        .header("content-type", "application/json")
-        .header("user-agent", format!("muster/{}", context.about.version))
-        .header("webhook-signature", signature(&key, &id, seconds, &body))
+    Ok(post(context, &endpoint.url)?
+        .header("webhook-signature", signature(&endpoint.key, &id, seconds, &body))
         .header("webhook-timestamp", seconds)
-        .header("webhook-id", id);
-    Ok(request.body(body).send().await.map_err(describe)?.status())
+        .header("webhook-id", id)
+        .body(body))
+}
+
+async fn status(request: RequestBuilder) -> Result<StatusCode, String> {
+    Ok(request.send().await.map_err(describe)?.status())
 }
 
 fn payload(delivery: &Delivery, server: &str) -> String {
-    // Slack reads `<...>` as a link or a mention, and the text can quote an agent.
-    let text = delivery.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let text = payloads::slack_escape(&delivery.text);
     let timestamp = clock::rfc3339(delivery.created_at);
     json!({"type": delivery.event, "timestamp": timestamp, "server": server, "text": text, "data": delivery.data})
         .to_string()
@@ -79,7 +118,6 @@ fn signature(key: &[u8], id: &str, seconds: i64, body: &str) -> String {
 
 /// Built per request: events are rare, and a CA added to the system takes effect without a restart.
 fn client(tls: bool) -> reqwest::Result<reqwest::Client> {
-    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let builder = reqwest::Client::builder()
         .dns_resolver(Resolver)
         .redirect(reqwest::redirect::Policy::none())

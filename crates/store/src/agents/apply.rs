@@ -212,7 +212,7 @@ fn is_stale(write: &AgentWrite, stored: &Hot, live: &Live) -> bool {
         Some(session) => {
             let is_free = !is_owner_live || stored.disconnected_at.is_some();
             session.since.0 >= stored.connected_since
-                || (is_free && !matches!(write.mark, Some(Mark::Disconnected(_))))
+                || (is_free && !matches!(write.mark, Some(Mark::Disconnected(_) | Mark::Departed(_))))
         }
         None => !write.parts.is_empty() && write.last_seen.0 > stored.last_seen.0.max(stored.connected_since),
     };

@@ -20,6 +20,7 @@ pub(super) struct Hot {
     pub(super) connected_since: i64,
     pub(super) silent_since: Option<i64>,
     pub(super) disconnected_at: Option<i64>,
+    pub(super) departed: bool,
     pub(super) transport: i64,
     pub(super) peer_address: String,
     pub(super) sequence_num: u64,
@@ -59,6 +60,7 @@ impl Hot {
             connected_since: last_seen.0,
             silent_since: None,
             disconnected_at: None,
+            departed: false,
             transport: transport_number(model::Transport::WebSocket),
             peer_address: String::new(),
             sequence_num: 0,
@@ -76,7 +78,7 @@ impl Hot {
         if self.epoch != *epoch {
             self.epoch = *epoch;
             // Marks of an older session say nothing of this one.
-            (self.silent_since, self.disconnected_at) = (None, None);
+            (self.silent_since, self.disconnected_at, self.departed) = (None, None, false);
         }
         // A write that only sets a mark has no number.
         if *sequence_num != 0 || session.is_some() {
@@ -86,13 +88,14 @@ impl Hot {
             self.transport = transport_number(session.transport);
             self.peer_address.clone_from(&session.peer_address);
             self.connected_since = session.since.0;
-            (self.silent_since, self.disconnected_at) = (None, None);
+            (self.silent_since, self.disconnected_at, self.departed) = (None, None, false);
         }
         match mark {
             None => {}
             Some(Mark::Silent(at)) => self.silent_since = Some(at.0),
             Some(Mark::Heard) => self.silent_since = None,
             Some(Mark::Disconnected(at)) => self.disconnected_at = Some(at.0),
+            Some(Mark::Departed(at)) => (self.disconnected_at, self.departed) = (Some(at.0), true),
         }
         if let Some(capabilities) = capabilities {
             self.capabilities = capabilities.bits();
@@ -131,6 +134,7 @@ impl Hot {
             connected_since,
             silent_since,
             disconnected_at,
+            departed,
             transport,
             peer_address,
             sequence_num: _,
@@ -143,6 +147,7 @@ impl Hot {
             || *connected_since != stored.connected_since
             || *silent_since != stored.silent_since
             || *disconnected_at != stored.disconnected_at
+            || *departed != stored.departed
             || *transport != stored.transport
             || *peer_address != stored.peer_address
             || *capabilities != stored.capabilities

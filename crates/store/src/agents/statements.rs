@@ -56,17 +56,17 @@ statements! {
     rebind = "UPDATE agent SET credential_id = ?2, enrolled_at = ?3 WHERE uid = ?1";
     select_agent = "SELECT id, replaced_by, owner_epoch, session_epoch, last_seen, connected_since, silent_since,
         disconnected_at, transport, peer_address, sequence_num, capabilities, healthy, health_status,
-        remote_config_status, remote_config_hash, remote_config_error FROM agent WHERE uid = ?1";
+        remote_config_status, remote_config_hash, remote_config_error, departed FROM agent WHERE uid = ?1";
     insert_agent = "INSERT INTO agent (uid, credential_id, first_seen, enrolled_at, owner_epoch, session_epoch,
         last_seen, connected_since, silent_since, disconnected_at, transport, peer_address, sequence_num,
         capabilities, healthy, health_status, remote_config_status, remote_config_hash, remote_config_error,
-        name, namespace, version, instance_id, host, host_id, os, id)
+        name, namespace, version, instance_id, host, host_id, os, id, departed)
         VALUES (?1, ?2, ?3, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21,
-        ?22, ?23, ?24, ?25, ?26)";
+        ?22, ?23, ?24, ?25, ?26, ?27)";
     update_hot = "UPDATE agent SET owner_epoch = ?2, session_epoch = ?3, last_seen = ?4, connected_since = ?5,
         silent_since = ?6, disconnected_at = ?7, transport = ?8, peer_address = ?9, sequence_num = ?10,
         capabilities = ?11, healthy = ?12, health_status = ?13, remote_config_status = ?14,
-        remote_config_hash = ?15, remote_config_error = ?16 WHERE id = ?1";
+        remote_config_hash = ?15, remote_config_error = ?16, departed = ?17 WHERE id = ?1";
     update_facts = "UPDATE agent SET name = ?2, namespace = ?3, version = ?4, instance_id = ?5, host = ?6,
         host_id = ?7, os = ?8 WHERE id = ?1";
     insert_report = "INSERT INTO agent_report (agent_id, description, health, effective_config,
@@ -233,6 +233,7 @@ impl Statements<'_> {
             facts.host_id,
             facts.os,
             id,
+            hot.departed,
         ])?;
         Ok(())
     }
@@ -255,6 +256,7 @@ impl Statements<'_> {
             hot.remote_config.status,
             hot.remote_config.hash,
             hot.remote_config.error,
+            hot.departed,
         ])?;
         Ok(())
     }
@@ -285,6 +287,7 @@ fn stored_agent(row: &Row<'_>) -> sql::Result<(i64, Option<Vec<u8>>, Hot)> {
         connected_since: row.get(5)?,
         silent_since: row.get(6)?,
         disconnected_at: row.get(7)?,
+        departed: row.get(17)?,
         transport: row.get(8)?,
         peer_address: row.get(9)?,
         sequence_num: unsigned(row.get(10)?),

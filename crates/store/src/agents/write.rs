@@ -45,6 +45,8 @@ pub enum Mark {
     Heard,
     /// Its session ended then.
     Disconnected(UnixMillis),
+    /// Its session ended then, and the agent had announced that.
+    Departed(UnixMillis),
 }
 
 impl AgentWrite {

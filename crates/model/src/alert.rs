@@ -1,0 +1,284 @@
+//! Alerts. A source reports the [`Condition`]s of its [`Rule`]s, [`machine`] turns them into pending, firing and resolved
+//! [`Alert`]s, and [`notify`] decides which messages each channel gets.
+
+pub mod machine;
+pub mod notify;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::scope::Scope;
+use crate::{Labels, UnixMillis};
+
+stored_states! {
+    /// What an alert is about.
+    pub enum Rule {
+        ServiceDown = "service_down",
+        ServiceDegraded = "service_degraded",
+        JobFailed = "job_failed",
+        BackupOverdue = "backup_overdue",
+        CertificateExpiring = "certificate_expiring",
+        GitSyncFailed = "git_sync_failed",
+        HostOffline = "host_offline",
+        DiskFilling = "disk_filling",
+        AgentsUnhealthy = "agents_unhealthy",
+        AgentsGone = "agents_gone",
+        AgentsNotDelivering = "agents_not_delivering",
+    }
+
+    /// How urgent an alert is, in ascending order.
+    pub enum Severity {
+        Warning = "warning",
+        Critical = "critical",
+    }
+
+    /// Where notifications go.
+    pub enum ChannelKind {
+        Mail = "mail",
+        Slack = "slack",
+        Teams = "teams",
+        Discord = "discord",
+        Ntfy = "ntfy",
+        PagerDuty = "pagerduty",
+        Webhook = "webhook",
+    }
+}
+
+states! {
+    /// The state of an alert.
+    pub enum State {
+        /// Its condition is younger than the rule's delay.
+        Pending = "pending",
+        Firing = "firing",
+        Resolved = "resolved",
+    }
+}
+
+impl Rule {
+    /// The severity, the default delay and resolve time in minutes, and the description.
+    const fn definition(self) -> (Severity, u64, u64, &'static str) {
+        use Severity::{Critical, Warning};
+        match self {
+            Self::ServiceDown => (Critical, 1, 5, "Every replica of a service is down or crash-looping"),
+            Self::ServiceDegraded => (Warning, 5, 5, "Some replicas of a service are down or crash-looping"),
+            Self::JobFailed => (Warning, 0, 1, "The latest run of a cron job failed"),
+            Self::BackupOverdue => (Warning, 60, 1, "A scheduled backup has not succeeded"),
+            Self::CertificateExpiring => (Warning, 60, 1, "A domain's certificate expires soon"),
+            Self::GitSyncFailed => (Warning, 5, 1, "A project cannot be deployed from its Git repository"),
+            Self::HostOffline => (Critical, 2, 1, "A host is offline, or its Docker engine is down"),
+            Self::DiskFilling => (Warning, 5, 5, "A host's disk is nearly full"),
+            Self::AgentsUnhealthy => (Warning, 5, 2, "Agents report that they are unhealthy"),
+            Self::AgentsGone => (Warning, 10, 2, "Agents went away without a disconnect message"),
+            Self::AgentsNotDelivering => (Critical, 5, 2, "Collectors cannot export their telemetry"),
+        }
+    }
+
+    /// The severity of its alerts.
+    pub const fn severity(self) -> Severity {
+        self.definition().0
+    }
+
+    /// What it detects.
+    pub const fn description(self) -> &'static str {
+        self.definition().3
+    }
+}
+
+/// An operator's changes to a rule.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RuleSettings {
+    /// Whether it raises no alerts.
+    pub disabled: bool,
+    /// See [`Rules::delay`].
+    pub delay_seconds: Option<u64>,
+    /// See [`Rules::resolve_after`].
+    pub resolve_after_seconds: Option<u64>,
+}
+
+/// The rules that an operator has changed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Rules(pub BTreeMap<Rule, RuleSettings>);
+
+impl Rules {
+    /// Whether a rule raises alerts.
+    pub fn is_enabled(&self, rule: Rule) -> bool {
+        self.0.get(&rule).is_none_or(|it| !it.disabled)
+    }
+
+    /// How old a condition must be for its alert to fire.
+    pub fn delay(&self, rule: Rule) -> Duration {
+        let set = self.0.get(&rule).and_then(|it| it.delay_seconds);
+        Duration::from_secs(set.unwrap_or(rule.definition().1 * 60))
+    }
+
+    /// How long a condition must be absent for its alert to end. Shorter gaps, as in a crash loop, do not count.
+    pub fn resolve_after(&self, rule: Rule) -> Duration {
+        let set = self.0.get(&rule).and_then(|it| it.resolve_after_seconds);
+        Duration::from_secs(set.unwrap_or(rule.definition().2 * 60))
+    }
+}
+
+/// What an alert belongs to, which decides who sees it and where it is sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Owner {
+    /// A project, by name.
+    Project(String),
+    /// A host, by name, with its labels.
+    Host(String, Labels),
+    /// Agents that have these operator labels.
+    Agents(Labels),
+    /// No scope includes it.
+    Server,
+}
+
+impl Owner {
+    /// The project's name.
+    pub fn project(&self) -> Option<&str> {
+        if let Self::Project(name) = self { Some(name) } else { None }
+    }
+
+    /// The host's name.
+    pub fn host(&self) -> Option<&str> {
+        if let Self::Host(name, _) = self { Some(name) } else { None }
+    }
+
+    /// Whether a scope includes it. No scope includes everything.
+    pub fn is_in(&self, scope: Option<&Scope>) -> bool {
+        scope.is_none_or(|scope| match self {
+            Self::Project(name) => scope.allows_project(name),
+            Self::Host(_, labels) => scope.allows_host(labels),
+            Self::Agents(labels) => scope.allows_agent(labels),
+            Self::Server => false,
+        })
+    }
+}
+
+/// Something that is wrong now. Its texts leave the server, so they must hold no secret and no log output.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    /// The rule.
+    pub rule: Rule,
+    /// What is affected, such as `shop/web`. With the rule, it identifies the alert.
+    pub subject: String,
+    /// What the subject belongs to.
+    pub owner: Owner,
+    /// One sentence for people.
+    pub summary: String,
+    /// How many things it stands for.
+    pub count: u64,
+    /// When it began, if the source knows.
+    pub since: Option<UnixMillis>,
+    /// The rule and subject of an alert that explains this one and inhibits its notifications.
+    pub cause: Option<(Rule, String)>,
+    /// The source cannot tell whether it holds. This neither raises nor resolves an alert.
+    #[serde(skip)]
+    pub is_unknown: bool,
+}
+
+impl Condition {
+    /// A condition that holds for one thing.
+    pub fn new(rule: Rule, subject: impl Into<String>, owner: Owner, summary: impl Into<String>) -> Self {
+        let (subject, summary) = (subject.into(), summary.into());
+        Self { rule, subject, owner, summary, count: 1, since: None, cause: None, is_unknown: false }
+    }
+
+    /// A subject about which nothing is known now.
+    pub fn unknown(rule: Rule, subject: impl Into<String>) -> Self {
+        Self { is_unknown: true, ..Self::new(rule, subject, Owner::Server, "") }
+    }
+
+    fn key(&self) -> (Rule, &str) {
+        (self.rule, &self.subject)
+    }
+
+    fn cause_key(&self) -> Option<(Rule, &str)> {
+        self.cause.as_ref().map(|(rule, subject)| (*rule, subject.as_str()))
+    }
+}
+
+/// One occurrence of a condition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alert {
+    /// Its number; 0 until it is stored.
+    #[serde(skip)]
+    pub id: i64,
+    /// The condition as it was last seen.
+    pub condition: Condition,
+    /// When the condition began.
+    pub started_at: UnixMillis,
+    /// When it fired.
+    pub fired_at: Option<UnixMillis>,
+    /// Since when the condition has been absent.
+    pub clear_since: Option<UnixMillis>,
+    /// When it resolved.
+    pub resolved_at: Option<UnixMillis>,
+}
+
+impl Alert {
+    /// Its state.
+    pub const fn state(&self) -> State {
+        match (self.fired_at, self.resolved_at) {
+            (_, Some(_)) => State::Resolved,
+            (Some(_), None) => State::Firing,
+            (None, None) => State::Pending,
+        }
+    }
+}
+
+/// Holds back the notifications of matching alerts for a time.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Silence {
+    /// Its number; 0 until it is stored.
+    #[serde(skip)]
+    pub id: i64,
+    /// Only alerts of this rule.
+    pub rule: Option<Rule>,
+    /// Only alerts of this project.
+    pub project: Option<String>,
+    /// Only alerts about this subject.
+    pub subject: Option<String>,
+    /// Only alerts in its author's scope.
+    pub scope: Option<Scope>,
+    /// Why.
+    pub comment: String,
+    /// Its author.
+    pub created_by: String,
+    /// When it began.
+    pub created_at: UnixMillis,
+    /// When it ends.
+    pub until: UnixMillis,
+}
+
+impl Silence {
+    /// Whether it applies to a condition now.
+    pub fn matches(&self, condition: &Condition, now: UnixMillis) -> bool {
+        now < self.until
+            && self.rule.is_none_or(|it| it == condition.rule)
+            && self.project.as_deref().is_none_or(|it| Some(it) == condition.owner.project())
+            && self.subject.as_ref().is_none_or(|it| *it == condition.subject)
+            && condition.owner.is_in(self.scope.as_ref())
+    }
+}
+
+/// Which alerts a channel receives.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Route {
+    /// The lowest severity.
+    pub min_severity: Severity,
+    /// Only alerts in this scope.
+    pub scope: Option<Scope>,
+}
+
+impl Route {
+    /// Whether it includes a condition.
+    pub fn matches(&self, condition: &Condition) -> bool {
+        condition.rule.severity() >= self.min_severity && condition.owner.is_in(self.scope.as_ref())
+    }
+}
+
+#[cfg(test)]
+mod tests;

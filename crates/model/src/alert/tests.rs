@@ -1,0 +1,196 @@
+//! The state machine and the notifications together, on a virtual clock with the default rules.
+
+use super::machine::{Evaluation, step};
+use super::notify::{Message, Receiver, Sent, World, due};
+use super::*;
+
+const EVERYTHING: Route = Route { min_severity: Severity::Warning, scope: None };
+
+struct Sim {
+    alerts: Vec<Alert>,
+    rules: Rules,
+    silences: Vec<Silence>,
+    route: Route,
+    tracks_incidents: bool,
+    sent: BTreeMap<i64, Sent>,
+    messages: Vec<Message>,
+    watched_since: UnixMillis,
+    now: UnixMillis,
+}
+
+impl Sim {
+    fn new() -> Self {
+        Self {
+            alerts: Vec::new(),
+            rules: Rules::default(),
+            silences: Vec::new(),
+            route: EVERYTHING,
+            tracks_incidents: false,
+            sent: BTreeMap::new(),
+            messages: Vec::new(),
+            watched_since: UnixMillis(0),
+            now: UnixMillis(0),
+        }
+    }
+
+    /// Evaluates every ten seconds, and returns the titles of the messages meanwhile.
+    fn run(&mut self, seconds: i64, conditions: &[Condition]) -> Vec<String> {
+        let before = self.messages.len();
+        for _ in 0..seconds / 10 {
+            self.now.0 += 10_000;
+            let (rules, watched_since, now) = (&self.rules, self.watched_since, self.now);
+            let open: Vec<_> = self.alerts.iter().filter(|it| it.resolved_at.is_none()).cloned().collect();
+            let changes = step(&open, Evaluation { conditions, rules, watched_since, now });
+            self.alerts.retain(|it| !changes.dropped.contains(&it.id));
+            for alert in changes.put {
+                let id = self.alerts.last().map_or(1, |it| it.id + 1);
+                match self.alerts.iter_mut().find(|it| it.id == alert.id) {
+                    Some(stored) => *stored = alert,
+                    None => self.alerts.push(Alert { id, ..alert }),
+                }
+            }
+            let world = World { alerts: &self.alerts, silences: &self.silences, rules, now };
+            let receiver =
+                Receiver { route: &self.route, sent: &self.sent, tracks_incidents: self.tracks_incidents };
+            for (message, sent) in due(world, receiver) {
+                self.sent.retain(|id, _| !message.alerts.contains(id));
+                self.sent.extend(sent);
+                self.messages.push(message);
+            }
+        }
+        self.messages[before..].iter().map(|it| it.title.clone()).collect()
+    }
+
+    fn quiet(&mut self, seconds: i64, conditions: &[Condition]) {
+        assert_eq!(self.run(seconds, conditions), [""; 0]);
+    }
+
+    fn restart_after(&mut self, seconds: i64) {
+        self.now.0 += seconds * 1000;
+        self.watched_since = self.now;
+    }
+}
+
+fn service(name: &str) -> Condition {
+    Condition::new(
+        Rule::ServiceDown,
+        format!("shop/{name}"),
+        Owner::Project("shop".to_owned()),
+        format!("{name} is down"),
+    )
+}
+
+fn host(name: &str) -> Condition {
+    Condition::new(
+        Rule::HostOffline,
+        name,
+        Owner::Host(name.to_owned(), Labels::new()),
+        format!("{name} is offline"),
+    )
+}
+
+fn on_host(name: &str) -> Condition {
+    Condition { cause: Some((Rule::HostOffline, "h1".to_owned())), ..service(name) }
+}
+
+fn gone(count: u64, since: UnixMillis) -> Condition {
+    Condition {
+        count,
+        since: Some(since),
+        ..Condition::new(Rule::AgentsGone, "all", Owner::Agents(Labels::new()), "")
+    }
+}
+
+fn shop() -> Option<Scope> {
+    Scope::parse(&["shop".to_owned()], &[], &[], &[]).ok()
+}
+
+#[test]
+fn a_crash_loop_is_one_alert_and_one_crash_is_none() {
+    let mut sim = Sim::new();
+    sim.quiet(10, &[service("web")]);
+    sim.quiet(3_600, &[]);
+    assert_eq!(sim.alerts, []);
+    let titles: Vec<_> =
+        (0..50).flat_map(|_| [sim.run(10, &[service("web")]), sim.run(200, &[])].concat()).collect();
+    assert_eq!(titles, ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(sim.run(3_600, &[]), ["[RESOLVED] service_down: shop/web"]);
+    assert_eq!(sim.run(3_600, &[service("web")]), ["[CRITICAL] service_down: shop/web"]);
+}
+
+#[test]
+fn downtime_and_unknown_subjects_neither_fire_nor_resolve() {
+    let (mut sim, unknown) = (Sim::new(), [Condition::unknown(Rule::HostOffline, "h1")]);
+    sim.quiet(3_600, &unknown);
+    sim.quiet(20, &[host("h1")]);
+    sim.restart_after(3_600);
+    sim.quiet(110, &[host("h1")]);
+    assert_eq!(sim.run(60, &[host("h1")]).len(), 1);
+    sim.quiet(20, &[]);
+    sim.restart_after(3_600);
+    sim.quiet(50, &[]);
+    sim.quiet(3_600, &unknown);
+    sim.quiet(3_600, &[host("h1")]);
+    assert_eq!(sim.alerts.iter().map(Alert::state).collect::<Vec<_>>(), [State::Firing]);
+}
+
+#[test]
+fn a_host_and_its_services_are_one_message() {
+    let (mut sim, outage) = (Sim::new(), [host("h1"), on_host("web"), on_host("db")]);
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(sim.messages[0].lines, ["h1 is offline", "db is down", "web is down"]);
+    sim.quiet(30, &[service("web"), service("db")]);
+    // Only the service that does not come back gets its own message.
+    assert_eq!(
+        sim.run(3_600, &[service("db")]),
+        ["[CRITICAL] service_down: shop/db", "[RESOLVED] host_offline: h1"]
+    );
+
+    let mut sim = Sim { route: Route { scope: shop(), ..EVERYTHING }, ..Sim::new() };
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] service_down: shop/db and 1 more"]);
+}
+
+#[test]
+fn agents_are_one_message_until_ten_times_as_many_are_affected() {
+    let mut sim = Sim::new();
+    for _ in 0..100 {
+        sim.quiet(60, &[gone(3, sim.now)]);
+    }
+    let since = sim.now;
+    sim.quiet(590, &[gone(500, since)]);
+    assert_eq!(sim.run(60, &[gone(500, since)]).len(), 1);
+    sim.quiet(3_600, &[gone(4_999, since)]);
+    assert_eq!(sim.run(3_600, &[gone(5_000, since)]).len(), 1);
+}
+
+#[test]
+fn an_incident_resolves_with_the_last_of_its_alerts() {
+    let hosts: Vec<_> = (10..40).map(|it| host(&format!("h{it}"))).collect();
+    let mut sim = Sim { tracks_incidents: true, ..Sim::new() };
+    assert_eq!(sim.run(600, &hosts), ["[CRITICAL] host_offline: h10 and 29 more"]);
+    assert_eq!(sim.messages[0].lines[19..], ["h29 is offline", "And 10 more."]);
+    sim.quiet(600, &hosts[29..]);
+    assert_eq!(sim.run(600, &[]).len(), 1);
+    assert!(
+        sim.messages[1].resolved && sim.messages[1].thread == sim.messages[0].thread && sim.sent.is_empty()
+    );
+}
+
+#[test]
+fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
+    let silence = Silence { scope: shop(), until: UnixMillis(3_600_000), ..Silence::default() };
+    let mut sim = Sim { silences: vec![silence], ..Sim::new() };
+    assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] host_offline: h1"]);
+    sim.quiet(2_990, &[service("web"), host("h1")]);
+    assert_eq!(sim.run(600, &[service("web"), host("h1")]), ["[CRITICAL] service_down: shop/web"]);
+}
+
+#[test]
+fn a_route_has_a_lowest_severity_and_a_disabled_rule_ends_its_alerts() {
+    let mut sim = Sim { route: Route { min_severity: Severity::Critical, ..EVERYTHING }, ..Sim::new() };
+    let conditions = [gone(1, sim.now), service("web")];
+    assert_eq!(sim.run(3_600, &conditions), ["[CRITICAL] service_down: shop/web"]);
+    sim.rules.0.insert(Rule::ServiceDown, RuleSettings { disabled: true, ..RuleSettings::default() });
+    assert_eq!(sim.run(3_600, &conditions), ["[RESOLVED] service_down: shop/web"]);
+    assert_eq!(sim.messages[1].lines, ["Was: web is down The rule was disabled."]);
+}

@@ -1,0 +1,97 @@
+//! Alerts on the leader. A feature gives [`watch`] a function that lists what is wrong now; `notifier` queues the
+//! messages in the webhook outbox. All state is in the database, and `model::alert` makes the decisions.
+
+mod channels;
+pub(crate) mod notifier;
+mod routes;
+
+use std::time::Duration;
+
+use model::UnixMillis;
+use model::alert::machine::{self, Changes, Evaluation};
+use model::alert::{Condition, Rule, Rules};
+use store::StoreError;
+use tokio::time::Instant;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::clock;
+use crate::http::context::Context;
+
+/// The shortest time between two evaluations of a source, and how often the settings are read.
+const MIN_PERIOD: Duration = Duration::from_secs(1);
+const MAX_PERIOD: Duration = Duration::from_secs(30);
+/// A source rests this many seconds for each second of its evaluation after the first, which bounds its load.
+const REST: u32 = 20;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    routes::router().merge(channels::router())
+}
+
+/// Evaluates a source until the server stops. Call it on the leader, once for each set of rules.
+///
+/// `evaluate` returns every condition of `own` that holds now, and [`Condition::unknown`] for a subject that it cannot
+/// judge. An alert whose condition is absent resolves; after an error, none does.
+pub fn watch<F, E>(context: &Context, own: &'static [Rule], mut evaluate: impl FnMut() -> F + Send + 'static)
+where
+    F: Future<Output = Result<Vec<Condition>, E>> + Send + 'static,
+    E: std::fmt::Display + Send + 'static,
+{
+    let task_context = context.clone();
+    context.spawn(async move {
+        let (context, mut watched_since) = (task_context, None);
+        let mut last = (Instant::now(), Duration::ZERO);
+        loop {
+            tokio::time::sleep(MIN_PERIOD).await;
+            let Ok(rules) = context.store.alert_rules().await else {
+                watched_since = None;
+                continue;
+            };
+            if last.0.elapsed() < period(&rules, own).max(last.1.saturating_mul(REST).min(MAX_PERIOD * 10)) {
+                continue;
+            }
+            let begun = Instant::now();
+            let is_enabled = own.iter().any(|rule| rules.is_enabled(*rule));
+            let found =
+                if is_enabled { evaluate().await.map_err(|error| error.to_string()) } else { Ok(Vec::new()) };
+            last = (Instant::now(), begun.elapsed().saturating_sub(MIN_PERIOD));
+            let since = *watched_since.get_or_insert_with(clock::now);
+            let applied = match found {
+                Ok(found) => {
+                    apply(&context, own, (&found[..], &rules), since).await.map_err(|error| error.to_string())
+                }
+                Err(error) => Err(error),
+            };
+            if let Err(error) = applied {
+                watched_since = None;
+                let names: Vec<_> = own.iter().map(|rule| rule.as_str()).collect();
+                tracing::warn!(error, "cannot evaluate {}; their alerts stay as they are", names.join(", "));
+            }
+        }
+    });
+}
+
+/// Several evaluations fit into each delay and resolve time.
+fn period(rules: &Rules, own: &[Rule]) -> Duration {
+    let shortest = |rule: &Rule| match (rules.delay(*rule), rules.resolve_after(*rule)) {
+        (Duration::ZERO, resolve_after) => resolve_after,
+        (delay, resolve_after) => delay.min(resolve_after),
+    };
+    own.iter().map(|rule| shortest(rule) / 6).fold(MAX_PERIOD, Duration::min)
+}
+
+async fn apply(
+    context: &Context,
+    own: &[Rule],
+    (conditions, rules): (&[Condition], &Rules),
+    watched_since: UnixMillis,
+) -> Result<(), StoreError> {
+    let mut open = context.store.current_alerts().await?;
+    open.retain(|it| it.resolved_at.is_none() && own.contains(&it.condition.rule));
+    let now = clock::now();
+    let changes = machine::step(&open, Evaluation { conditions, rules, watched_since, now });
+    if changes != Changes::default() {
+        context.store.change_alerts(changes, now).await?;
+        context.hub.alerts_changed();
+    }
+    Ok(())
+}
