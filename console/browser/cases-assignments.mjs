@@ -25,6 +25,8 @@ export const assignmentCases = [
     await page.getByRole('option', { name: 'tier=worker' }).click();
     assert.equal(await box.inputValue(), 'tier=worker');
     await summary(page, '20 of 20 agents that match would get node revision 2, in 10 batches of 2.');
+    await page.getByText(/^Health gate: covers 20 of 20 agents/).waitFor();
+    await page.getByText('Telemetry gate: covers no agent').waitFor();
     await page.getByLabel('Soak time').fill('0');
     await page.waitForURL(/soak_seconds=0/);
     await page.reload();

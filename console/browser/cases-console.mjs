@@ -214,7 +214,7 @@ const agentPage = [
     await signedIn(page, server);
     await rowOf(page, 3).getByRole('link').click();
     await page.getByRole('heading', { level: 1, name: 'otelcol-node' }).waitFor();
-    await page.getByRole('region', { name: 'Health' }).getByText('export failed: 429 Too Many Requests').waitFor();
+    await page.getByRole('region', { name: 'Health' }).getByText('export failed: 429 Too Many Requests').first().waitFor();
     await page.getByRole('link', { name: 'Effective configuration' }).click();
     await page.getByText('secrets are masked; the agent').waitFor();
     await page.getByRole('link', { name: 'Details' }).click();

@@ -1,4 +1,5 @@
 // Domains and their certificates.
+import assert from 'node:assert/strict';
 import { selfSigned } from '../sandbox/sample-domains.mjs';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { until } from '../sandbox/server.mjs';
@@ -44,4 +45,55 @@ async function lifecycle(page, server) {
   await until('the route to leave the host', () => !host.state.desired.ingress?.routes?.length);
 }
 
-export const domainCases = [['domains: a domain shows why issuance failed, gets a certificate on retry and is removed', lifecycle, { empty: true, refusals: [422] }]];
+async function accessRules(page, server) {
+  await server.addHost({ name: 'eu-1' });
+  await deploy(server, 'shop', 'services:\n  web:\n    image: nginx:1.29\n    ports: ["8080:80"]\n');
+  await server.api('POST', '/domains', { name: NAME, project: 'shop', service: 'web', https: false });
+  await signInTo(page, server, '/domains');
+  await press(page, `Access to ${NAME}`);
+  await press(page, 'Add user');
+  await page.getByLabel('User name').fill('ann');
+  await page.getByLabel('Password').fill('correct horse battery');
+  await page.getByText('Forward auth, redirect and headers').click();
+  await page.getByLabel('Response headers').fill('Link: <https://example.net/>; rel=canonical');
+  await page.getByLabel('Allowed addresses').fill('office');
+  await rejected(page, 422, () => press(page, 'Save rules'));
+  await look(page, 'the access rules');
+  await page.getByLabel('Allowed addresses').fill('192.0.2.0/24');
+  await confirm(page, 'Save rules');
+  const list = page.getByRole('region', { name: 'Access rules' });
+  await list.getByText(/only 192.0.2.0\/24; password for ann; headers link/i).waitFor();
+
+  await press(page, `Edit the rules of ${NAME}`);
+  await page.getByLabel('Allowed addresses').fill('');
+  await confirm(page, 'Save rules');
+  const [{ allow, users, headers }] = (await server.api('GET', '/domain-rules')).items;
+  assert.deepEqual([allow, users, Object.values(headers)], [[], ['ann'], ['<https://example.net/>; rel=canonical']]);
+  await look(page, 'a domain with rules');
+  await press(page, `Remove the rules of ${NAME}`);
+  await confirm(page, 'Remove rules');
+  await list.getByText('No rules.').waitFor();
+}
+
+/** Without a domain in the zone, the server does not contact the name server. */
+async function dnsProvider(page, server) {
+  await signInTo(page, server, '/domains');
+  await press(page, 'Set DNS provider');
+  await page.getByRole('combobox', { name: 'Provider' }).selectOption('rfc2136');
+  await page.getByLabel('Zones').fill('example.net, example.org');
+  await page.getByLabel('Primary name server').fill('127.0.0.1:5353');
+  await page.getByLabel('Key name').fill('acme');
+  await page.getByLabel('TSIG key').fill(btoa('k'.repeat(32)));
+  await look(page, 'the DNS provider');
+  await confirm(page, 'Save provider');
+  await page.getByText('example.net, example.org').waitFor();
+  await press(page, 'Remove DNS provider');
+  await confirm(page, 'Remove provider');
+  await page.getByRole('button', { name: 'Set DNS provider' }).waitFor();
+}
+
+export const domainCases = [
+  ['domains: a domain shows why issuance failed, gets a certificate on retry and is removed', lifecycle, { empty: true, refusals: [422] }],
+  ['domains: access rules are set, changed one at a time and removed', accessRules, { empty: true, refusals: [422], theme: 'dark', width: 360 }],
+  ['domains: a DNS provider is set and removed', dnsProvider, { empty: true }],
+];

@@ -1,14 +1,14 @@
 // Everyday tasks, done as a newcomer would: from the overview, by visible labels only.
 import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
-import { ALL_CAPABILITIES } from '../sandbox/agent.mjs';
+import { ALL_CAPABILITIES, OUTPUT } from '../sandbox/agent.mjs';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
+import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
 import { startBackend, startCollector, validate } from './collector.mjs';
 import { fillRates } from './screens.mjs';
-import { confirm, FULL, look, press, rejected, write } from './steps.mjs';
+import { confirm, follow, FULL, look, press, rejected, summary, write } from './steps.mjs';
 
-const follow = (within, name) => within.getByRole('link', { name, exact: true }).click();
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
 const editorText = (page) => page.getByRole('textbox', { name: 'File contents' }).innerText();
@@ -70,6 +70,11 @@ async function withRealCollector(page, server) {
     await firstCollector(page, server, backend.url, async (settings, token) => void (stop = await startCollector(settings, token)));
     assert.deepEqual(backend.requests[0], { path: '/v1/metrics', authorization: 'Bearer opensesame' });
 
+    await sidebar(page, 'Agents');
+    await page.locator('[data-row]').click();
+    await press(page, 'Show recent output');
+    await panel(page, 'Output').getByText('Everything is ready').waitFor();
+
     await sidebar(page, 'Configurations');
     await follow(page, 'host-metrics');
     await press(page, 'Edit');
@@ -116,7 +121,7 @@ async function typos(page, server) {
 
 async function certificate(page, server) {
   await signInTo(page, server, '/');
-  const [file] = await Promise.all([page.waitForEvent('download'), press(page, 'Download CA certificate')]);
+  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Download CA certificate')]);
   assert.equal((await text(await file.createReadStream())).trim(), server.server.ca.toString().trim());
   await page.getByLabel('Also install the Collector').check();
   await panel(page, 'install command').getByText(/otelcol-contrib && .* --server 'wss:/).waitFor();
@@ -137,9 +142,67 @@ async function allIsWell(page, server) {
   await page.getByText("This was the assignment's first rollout.").waitFor();
   await page.getByRole('link', { name: 'Fix the configuration' }).waitFor();
   assert.equal(await page.getByRole('button', { name: /^Roll back/ }).count(), 0);
-  await sidebar(page, 'Overview');
-  await follow(list, '1 agent is unhealthy');
-  await panel(page, 'Health').getByText('export failed: 429').waitFor();
+}
+
+async function unhealthyAgent(page, server) {
+  const agent = await server.addAgent({ n: 1, name: 'otelcol', customCapabilities: [OUTPUT], output: 'info Everything is ready.\nerror Exporting failed. Dropping data.\n' });
+  await signInTo(page, server, '/');
+  agent.update({ healthy: false });
+  await follow(panel(page, 'Needs attention'), '1 agent is unhealthy');
+  await panel(page, 'Health').getByText('export failed: 429').first().waitFor();
+  const changes = page.getByRole('list', { name: 'Health history' });
+  await changes.getByText('became unhealthy').waitFor();
+  await press(page, 'Show recent output');
+  await panel(page, 'Output').getByText('Exporting failed. Dropping data.').waitFor();
+  agent.update({ healthy: true });
+  await changes.getByText('recovered').waitFor();
+  await look(page, 'health history and output');
+}
+
+const SHOP = 'services:\n  web:\n    image: nginx:1.29\n    environment: {LOG_LEVEL: "${LOG_LEVEL}"}\n  db:\n    image: postgres:${PG}\n';
+
+async function oneVariable(page, server) {
+  const host = await server.addHost({ name: 'eu-1' });
+  await server.api('POST', '/projects/shop/deployments', { files: [{ name: 'compose.yaml', text: SHOP }], variables: { LOG_LEVEL: 'info', PG: '18' } });
+  await server.waitFor('/deployments/1', ({ state }) => state === 'done');
+  const plan = page.getByRole('list', { name: 'Plan' });
+  await signInTo(page, server, '/');
+  await sidebar(page, 'Services');
+  await follow(page, 'Project shop');
+  await press(page, 'Show deployed variables');
+  await press(page, 'Change LOG_LEVEL');
+  await page.getByRole('dialog').getByLabel('Value').fill('debug');
+  await plan.getByText('LOG_LEVEL').waitFor();
+  assert.match(await plan.innerText(), /^~\s*web changed[^\n]*\n[^\n]*LOG_LEVEL[^\n]*$/);
+  await look(page, 'the plan of one variable');
+  await press(page, 'Deploy 1 service to 1 host');
+  await summary(page, 'Deployment 2 of shop is done: 1 service changed.');
+  assert.match(JSON.stringify(host.state.replicas.find(({ service }) => service === 'web')), /LOG_LEVEL\W+debug/);
+
+  await follow(page, 'shop');
+  await press(page, 'Redeploy');
+  await summary(page, 'Project shop is up to date');
+  assert.match(await editorText(page), /image: postgres:\$\{PG\}/);
+  await write(page, SHOP.replace('1.29', '1.30'));
+  await plan.getByText('image nginx:1.29 → nginx:1.30').waitFor();
+  await plan.getByRole('listitem').filter({ hasText: /db unchanged/ }).waitFor();
+  await page.reload();
+  await press(page, 'Discard draft');
+  await summary(page, 'Project shop is up to date');
+}
+
+async function stopAndStart(page, server) {
+  await server.addHost({ name: 'eu-1' });
+  await deploy(server, 'shop', 'services:\n  web:\n    image: nginx:1.29\n    deploy: {replicas: 2}\n');
+  await signInTo(page, server, '/services/shop/web');
+  for (const [at, [verb, state]] of [['Restart', 'healthy'], ['Stop', 'stopped'], ['Start', 'healthy']].entries()) {
+    await press(page, verb);
+    await press(page, `${verb} 1 service`);
+    await summary(page, `Deployment ${at + 2} of shop is done`);
+    await server.waitFor('/services/shop/web', (service) => service.state === state);
+    await follow(page, 'web');
+  }
+  await page.getByText('2 of 2 ready').first().waitFor();
 }
 
 async function lastNight(page, server) {
@@ -227,6 +290,9 @@ export const taskCases = [
   ['task: the CA certificate is downloaded, and the checklist stays hidden', certificate, { empty: true, tls: true }],
   ['task: the editor completes components and points out typos', typos],
   ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4 }],
+  ['task: an unhealthy agent shows why, since when, and its output', unhealthyAgent, { empty: true }],
+  ['task: one variable is changed in five clicks, and Redeploy opens the stored file', oneVariable, { empty: true }],
+  ['task: a service is restarted, stopped and started', stopAndStart, { empty: true }],
   ['task: the activity is searched, and leads to a diff', lastNight],
   ['task: Ctrl-K finds a host, a service, an agent, an action and a page', palette],
   ["task: a project has a map, and its tabs show only what is the project's", project],

@@ -19,6 +19,8 @@ export const summary = (page, text) => page.locator('hgroup > p').filter({ hasTe
 
 export const press = (within, name) => within.getByRole('button', { name, exact: true }).click();
 
+export const follow = (within, name) => within.getByRole('link', { name, exact: true }).click();
+
 /** Submits the open dialog and waits until it closes. */
 export async function confirm(page, name) {
   await press(page.getByRole('dialog'), name);

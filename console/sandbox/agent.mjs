@@ -14,6 +14,8 @@ const POLL_MS = 1000;
 const HEARTBEAT_MS = 20_000;
 
 export const ALL_CAPABILITIES = Object.keys(BITS).map((name) => name.split('_')[1]);
+/** The custom capability by which Muster's supervisor returns recent output. */
+export const OUTPUT = 'io.muster.supervisor.output';
 export const EXTENSION = ['ReportsStatus', 'ReportsEffectiveConfig', 'ReportsHealth', 'ReportsAvailableComponents'];
 const SUPERVISOR = [...EXTENSION, 'AcceptsRemoteConfig', 'ReportsRemoteConfig', 'AcceptsRestartCommand', 'ReportsHeartbeat'];
 const COMPONENTS = { receivers: ['otlp', 'hostmetrics'], processors: ['batch', 'memory_limiter'], exporters: ['otlphttp', 'debug'], extensions: ['opamp', 'file_storage'] };
@@ -139,9 +141,15 @@ export class Agent {
     if (message.remoteConfig) this.#applyConfig(message.remoteConfig);
     if (message.remoteConfig || message.flags) this.update();
     if (message.command) this.update({ startedAt: Date.now() });
-    if (message.customMessage) this.send({ customMessage: message.customMessage });
+    if (message.customMessage) this.#respond(message.customMessage);
     if (message.packagesAvailable) void this.#install(message.packagesAvailable);
     if (message.connectionSettings) this.#applyConnectionSettings(message.connectionSettings);
+  }
+
+  /** Echoes the message. A request for output gets `state.output` after its ID. */
+  #respond(customMessage) {
+    const response = customMessage.capability === OUTPUT && { type: 'response', data: Buffer.concat([Buffer.from(customMessage.data, 'base64'), Buffer.from(this.state.output)]) };
+    this.send({ customMessage: { ...customMessage, ...response } });
   }
 
   async #install({ packages = {}, allPackagesHash }) {

@@ -158,7 +158,7 @@ export class Host {
     state.replicas = specs;
     const replicas = specs.map((spec) => replicaReport(spec, state));
     this.#send('state_applied', { epoch, generation, result: items.length > 0 ? 'partial' : 'applied', sections, items, replicas, removed, duration_ms: 1 });
-    this.#send('ingress_status', { backends: [] });
+    this.#send('ingress_status', { backends: [], access_rules: true });
     // No CA is contacted: an order fails unless the state holds a certificate to answer it with.
     for (const { cert_id, name } of state.desired.ingress?.acme?.orders ?? []) {
       if (state.certificate) this.#send('cert_issued', { cert_id, ...state.certificate });

@@ -7,13 +7,12 @@
   import SideNav from './components/SideNav.svelte';
   import { fleet } from './lib/fleet.svelte';
   import { KeyReader, takesText, type KeyAction } from './lib/keys';
-  import { tabsOf } from './lib/navigation';
+  import { isOutOfScope, tabsOf } from './lib/navigation';
   import { followLink, parentOf, routeOf, router, type Route } from './lib/router.svelte';
   import { moveInTable } from './lib/row-focus';
   import { session } from './lib/session.svelte';
   import Missing from './pages/Missing.svelte';
   import Overview from './pages/Overview.svelte';
-  import SignIn from './pages/SignIn.svelte';
 
   let help = $state(false);
   let palette = $state(false);
@@ -142,6 +141,7 @@
     <main id="main" tabindex="-1">
       {#if tabs}<div class="tabs"><PartsNav {...tabs} /></div>{/if}
       {#if route.page === 'overview'}<Overview />
+      {:else if isOutOfScope(router.path)}<h1>Outside your scope</h1><p class="muted">This page is about the whole installation. Ask a user without a scope.</p>
       {:else if lazy[route.page]}
         {#key JSON.stringify(route)}<LazyPage load={lazy[route.page]!} props={route} />{/key}
       {:else}<Missing />{/if}
@@ -150,7 +150,7 @@
   {#if help}<LazyPage load={() => import('./components/KeyHelp.svelte')} props={{ onclose: () => (help = false) }} />{/if}
   {#if palette}<LazyPage load={() => import('./components/CommandPalette.svelte')} props={{ onclose: () => (palette = false) }} />{/if}
 {:else if session.phase === 'out'}
-  <SignIn />
+  <LazyPage load={() => import('./pages/SignIn.svelte')} props={{}} />
 {:else if session.phase === 'unreachable'}
   <main>
     <h1>Server unreachable</h1>

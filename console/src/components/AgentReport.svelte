@@ -10,6 +10,7 @@
   import AgentConfig from './AgentConfig.svelte';
   import AgentLabels from './AgentLabels.svelte';
   import Age from './Age.svelte';
+  import AgentOutput from './AgentOutput.svelte';
   import AgentTrustPanel from './AgentTrustPanel.svelte';
   import Attributes from './Attributes.svelte';
   import BuiltWith from './BuiltWith.svelte';
@@ -18,6 +19,7 @@
   import DataTree from './DataTree.svelte';
   import EffectiveConfig from './EffectiveConfig.svelte';
   import Fingerprint from './Fingerprint.svelte';
+  import HealthHistory from './HealthHistory.svelte';
   import HealthTree from './HealthTree.svelte';
   import KeyValues, { type Fact } from './KeyValues.svelte';
   import Messages from './Messages.svelte';
@@ -116,7 +118,10 @@
         {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} />
           {#if agent.health.start_time}<p class="muted small">Started <Age time={agent.health.start_time} full /></p>{/if}
         {:else}<p class="muted">The agent reports no health.</p>{/if}
+        <HealthHistory uid={agent.instance_uid} />
       </Section>
+
+      {#if agent.custom_capabilities.includes('io.muster.supervisor.output')}<Section title="Recent output"><AgentOutput {agent} /></Section>{/if}
 
       <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
 

@@ -3,6 +3,7 @@
   import { access, ROLE_WORDS, ROLES, type ApiToken } from '../lib/access';
   import { asApiError, type ApiError, type Role } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
+  import { scopeWords, type Scope } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -10,6 +11,7 @@
   import Age from './Age.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
+  import ScopeFields from './ScopeFields.svelte';
   import Secret from './Secret.svelte';
   import Table from './Table.svelte';
 
@@ -22,6 +24,7 @@
   let label = $state('');
   let role = $state<Role>('viewer');
   let days = $state('90');
+  let scope = $state.raw<Scope | null>(null);
   let secret = $state.raw<{ title: string; text: string } | null>(null);
   let error = $state.raw<ApiError | null>(null);
   let asking = $state.raw<ApiToken | null>(null);
@@ -31,7 +34,7 @@
     event.preventDefault();
     error = null;
     try {
-      const { value } = await access.addToken(label.trim(), role, Number(days) || null);
+      const { value } = await access.addToken(label.trim(), role, Number(days) || null, scope);
       secret = { title: `The token “${oneLine(value.label)}”`, text: value.token };
       label = '';
       list.soon();
@@ -48,7 +51,7 @@
 
 {#snippet cell(id: string, token: ApiToken)}
   {#if id === 'label'}<bdi>{oneLine(token.label)}</bdi>
-  {:else if id === 'role'}{token.role}
+  {:else if id === 'role'}{token.role}{#if token.scope}<bdi class="detail">{oneLine(scopeWords(token.scope), 300)}</bdi>{/if}
   {:else if id === 'state'}{standing(token)}{#if standing(token) === 'valid' && token.expires_at}<span class="muted">, expires <Age time={token.expires_at} /></span>{/if}
   {:else if id === 'made'}<Age time={token.created_at} /> <span class="muted">by {oneLine(token.created_by)}</span>
   {:else if id === 'used'}<Age time={token.last_used_at} />
@@ -65,9 +68,10 @@
   <label>Label <input class="field" bind:value={label} maxlength="100" autocomplete="off" /></label>
   <label>Role <select class="field" bind:value={role}>{#each grantable as one (one)}<option>{one}</option>{/each}</select></label>
   <label>Expires in <select class="field" bind:value={days}><option value="30">30 days</option><option value="90">90 days</option><option value="365">1 year</option><option value="">never</option></select></label>
+  <ScopeFields bind:scope />
   <ActButton submit why={label.trim() === '' ? 'Enter a label.' : null}>Create token</ActButton>
 </form>
-<p class="muted small">{role}: {ROLE_WORDS[role]}. A token cannot exceed your role and stops working when your account does.</p>
+<p class="muted small">{role}: {ROLE_WORDS[role]}. A token cannot exceed your role or scope, and stops working when your account does.</p>
 
 {#if asking}
   <ConfirmDialog title="Revoke the token {oneLine(asking.label, 40)}?" action="Revoke token" danger command="muster api-tokens revoke {asking.id}" act={revoke} onclose={() => (asking = null)}>

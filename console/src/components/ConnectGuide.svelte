@@ -1,12 +1,10 @@
 <!-- How to connect an agent: one tab per kind, with texts to copy. -->
 <script lang="ts">
-  import { ApiError, asApiError, type CreatedToken } from '../lib/api';
-  import { download } from '../lib/export';
+  import { api, type CreatedToken } from '../lib/api';
   import { fleet } from '../lib/fleet.svelte';
   import { guides, placeOf } from '../lib/snippets';
   import CodeView from './CodeView.svelte';
   import CopyButton from './CopyButton.svelte';
-  import Fault from './Fault.svelte';
   import Fingerprint from './Fingerprint.svelte';
   import SupervisorInstall from './SupervisorInstall.svelte';
   import Tabs from './Tabs.svelte';
@@ -17,19 +15,6 @@
   let made = $state.raw<CreatedToken | null>(null);
   const fingerprint = $derived(fleet.overview?.ca_fingerprint ?? null);
   const endpoint = $derived(place.endpoint.replace(/^http/, 'ws'));
-  let error = $state.raw<ApiError | null>(null);
-
-  /** The certificate is published in the install script. */
-  async function saveCertificate(): Promise<void> {
-    try {
-      const script = await (await fetch('/api/agent/v1/install.sh')).text();
-      const pem = /-----BEGIN CERTIFICATE-----[^']+-----END CERTIFICATE-----/.exec(script)?.[0];
-      if (!pem) throw new ApiError(404, 'no certificate', "copy ca.pem from the server's data directory instead");
-      download('muster-ca.pem', 'application/x-pem-file', `${pem}\n`);
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-  }
 </script>
 
 <div class="guide">
@@ -37,8 +22,7 @@
   OpAMP endpoint <code>{endpoint}</code> <CopyButton text={endpoint} what="agent address" />
 </p>
 {#if fingerprint}
-  <div class="place actions"><button type="button" class="button" onclick={saveCertificate}>Download CA certificate</button> <Fingerprint name="CA fingerprint" text={fingerprint} /></div>
-  <Fault what="Could not download the certificate" {error} />
+  <div class="place actions"><a class="button" href="{api.base}/ca.pem" download="muster-ca.pem">Download CA certificate</a> <Fingerprint name="CA fingerprint" text={fingerprint} /></div>
 {/if}
 
 <Tabs tabs={all} label="Agent type" {panel} />

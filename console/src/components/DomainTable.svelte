@@ -1,26 +1,29 @@
 <!-- Domains with their backend and certificate state, and why issuance failed. -->
 <script lang="ts">
   import { asApiError, type ApiError } from '../lib/api';
-  import { ingress, routeName, type Domain } from '../lib/ingress';
+  import { ingress, routeName, rulesWords, type Domain, type DomainRules } from '../lib/ingress';
   import { serviceHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { absolute } from '../lib/time';
-  import { count, visible } from '../lib/text';
+  import { count, oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import DomainRulesDialog from './DomainRulesDialog.svelte';
   import Fault from './Fault.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
-  const { domains, ondone }: { domains: Domain[]; ondone: () => void } = $props();
+  const { domains, rules, ondone }: { domains: Domain[]; rules: DomainRules[]; ondone: () => void } = $props();
   const COLUMNS = [
     { id: 'name', head: 'Domain', least: 180 },
     { id: 'service', head: 'Service', least: 150, fold: 2 },
     { id: 'certificate', head: 'Certificate', least: 280, fold: 1 },
-    { id: 'buttons', head: 'Actions', least: 140 },
+    { id: 'buttons', head: 'Actions', least: 140, fold: 3, label: '' },
   ];
   let removing = $state.raw<Domain | null>(null);
+  let editing = $state.raw<Domain | null>(null);
+  const rulesOf = (domain: Domain) => rules.find((one) => routeName(one) === routeName(domain));
   let error = $state.raw<ApiError | null>(null);
 
   async function retry(name: string): Promise<void> {
@@ -31,8 +34,10 @@
 
 {#snippet cell(id: string, domain: Domain)}
   {#if id === 'name'}
+    {@const own = rulesOf(domain)}
     {#if domain.name.startsWith('*')}{routeName(domain)}{:else}<a href={domain.url} target="_blank" rel="noreferrer" data-row>{routeName(domain)}</a>{/if}
     {#if domain.source === 'compose'}<span class="detail">defined in the Compose file</span>{/if}
+    {#if own}<bdi class="detail">{oneLine(rulesWords(own), 200)}</bdi>{/if}
   {:else if id === 'service'}
     <a href={serviceHref(domain.project, domain.service)}>{domain.project}/{domain.service}</a>
     <span class="detail">port {domain.port}, {count(domain.backends, 'backend')}</span>
@@ -42,6 +47,7 @@
     {#if domain.error}<bdi class="detail">{visible(domain.error)}</bdi>{/if}
     {#if domain.retry_at}<span class="detail">Next attempt: {absolute(domain.retry_at)}</span>{/if}
   {:else if !session.whyNot('operator')}
+    <button type="button" class="button plain" aria-label="Access to {routeName(domain)}" onclick={() => (editing = domain)}>Access</button>
     {#if domain.error}<button type="button" class="button plain" aria-label="Retry {routeName(domain)}" onclick={() => retry(domain.name)}>Retry</button>{/if}
     {#if domain.source === 'manual'}<button type="button" class="button plain danger" aria-label="Remove {routeName(domain)}" onclick={() => (removing = domain)}>Remove</button>{/if}
   {/if}
@@ -50,6 +56,7 @@
 <Fault what="Could not order the certificate" {error} />
 <Table caption="Domain routes" columns={COLUMNS} rows={domains} key={routeName} {cell} none="Add a domain to serve a service over HTTPS." />
 
+{#if editing}<DomainRulesDialog route={editing} rules={rulesOf(editing)} {ondone} onclose={() => (editing = null)} />{/if}
 {#if removing}
   {@const domain = removing}
   <ConfirmDialog title="Remove {routeName(domain)}?" action="Remove domain" danger command="muster domains rm {shellQuote(routeName(domain))}" act={() => ingress.removeDomain(domain).then(ondone)} onclose={() => (removing = null)}>

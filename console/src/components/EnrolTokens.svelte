@@ -20,7 +20,7 @@
   const list = new Watched(() => access.enrolTokens());
   $effect(() => list.follow('agents'));
   const rotations = new Watched(() => access.rotations());
-  $effect(() => rotations.follow('agents'));
+  $effect(() => (session.scope ? undefined : rotations.follow('agents')));
   const active = $derived(rotations.value?.items.filter(({ state }) => state === 'rotating') ?? []);
   let rotating = $state.raw<EnrolToken | null>(null);
   let secret = $state('');
@@ -55,7 +55,7 @@
   {:else if id === 'last'}<Age time={token.last_used_at} none="never" />
   {:else if mayRevoke && !token.revoked_at}
     {#if !active.some((one) => one.old_token === token.id || one.new_token === token.id)}
-      <button type="button" class="button plain" onclick={() => (rotating = token)} aria-label="Rotate the enrolment token {oneLine(token.label)}">Rotate</button>
+      {#if !session.scope}<button type="button" class="button plain" onclick={() => (rotating = token)} aria-label="Rotate the enrolment token {oneLine(token.label)}">Rotate</button>{/if}
     {/if}
     <button type="button" class="button plain danger" onclick={() => (asking = token)} aria-label="Revoke the enrolment token {oneLine(token.label)}">Revoke</button>{/if}
 {/snippet}

@@ -16,7 +16,7 @@
   const shown = $derived(open ? lines : lines.slice(0, FEW));
 </script>
 
-<Fault what="Could not load the log" error={list.error} />
+{#if list.error?.status === 403}<p class="muted"><bdi>{visible(list.error.message)}</bdi></p>{:else}<Fault what="Could not load the log" error={list.error} />{/if}
 {#if lines.length > 0}
   <ol>
     {#each shown as line, at (`${line.at} ${at}`)}

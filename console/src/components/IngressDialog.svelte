@@ -2,12 +2,13 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { ingress, type Ingress } from '../lib/ingress';
+  import { wordsOf } from '../lib/text';
   import ConfirmDialog from './ConfirmDialog.svelte';
 
   type Settings = Ingress['settings'];
   const { settings, ondone, onclose }: { settings: Settings; ondone: () => void; onclose: () => void } = $props();
   const form = $state(untrack(() => ({ ...settings, trusted_proxies: settings.trusted_proxies.join(', ') })));
-  const wanted = $derived<Settings>({ ...form, trusted_proxies: form.trusted_proxies.split(/[\s,]+/).filter(Boolean) });
+  const wanted = $derived<Settings>({ ...form, trusted_proxies: wordsOf(form.trusted_proxies) });
   const change = $derived(Object.fromEntries(Object.entries(wanted).filter(([key, value]) => String(value) !== String(settings[key as keyof Settings]))));
   const fields = $derived(Object.keys(change));
 </script>

@@ -12,6 +12,7 @@
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import GateCoverage from './GateCoverage.svelte';
   import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
   import SelectorInput from './SelectorInput.svelte';
@@ -95,8 +96,8 @@
   /** Requested once per choice, not on every refresh of the assignment. A failure does not block the action. */
   const preview = $derived.by(() => {
     if (asking !== 'roll' && asking !== 'back') return null;
-    const revision = to;
-    return untrack(() => assignments.preview({ ...assignment, config: qualified, revision }, assignment.id));
+    const [revision, telemetry_gate] = [to, form.telemetry_gate === 'true'];
+    return untrack(() => assignments.preview({ ...assignment, config: qualified, revision, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id));
   });
   const cleared = $derived(asking === 'delete' && clear ? untrack(() => assignments.previewClear(assignment.id)) : undefined);
   const close = (): void => void (asking = null);
@@ -143,7 +144,7 @@
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
   <ConfirmDialog title={asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action="{asking === 'back' ? 'Roll back' : 'Roll out to'} {count(p.eligible, 'agent')}" danger={asking === 'back'} why={badPercent ?? formProblem(form)} command={rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
-    {#await preview then found}<Impact impact={found?.impact} /><MissingComponents missing={found?.missing_components} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
+    {#await preview then found}<Impact impact={found?.impact} /><MissingComponents missing={found?.missing_components} />{#if asking === 'roll'}<GateCoverage gates={found?.gates} />{/if}{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
     <label>Revision
       <select class="field" bind:value={to}>
         {#each others as one (one.number)}<option value={one.number}>{one.number}: {messageOf(one.number)}</option>{/each}

@@ -18,14 +18,20 @@
     back?: Release | null;
     onclose: () => void;
   }
+  const OPERATIONS = {
+    restart: ['Restart', 'Its replicas are recreated, following its update strategy. Volumes are kept.'],
+    stop: ['Stop', 'Its replicas are stopped, and it serves no requests until you start it. Volumes are kept.'],
+    start: ['Start', 'Its replicas are started again.'],
+  } as const;
   const { service, releases, back = null, onclose }: Props = $props();
-  let asking = $state<'scale' | 'remove' | null>(null);
+  let asking = $state<'scale' | 'remove' | keyof typeof OPERATIONS | null>(null);
   let replicas = $state(0);
   /** What was wanted and is so already. */
   let nothing = $state('');
 
   const role = $derived(session.whyNot('operator'));
   const current = $derived(releases.find((one) => one.current) ?? null);
+  const offered = $derived<(keyof typeof OPERATIONS)[]>(service.release === null ? [] : service.state === 'stopped' ? ['start'] : ['restart', 'stop']);
   const former = $derived(releases.find((one) => one.served && one.number < (current?.number ?? Infinity)) ?? null);
   let chosen = $state.raw<Release | null>(null);
   const target = $derived(back ?? chosen);
@@ -46,6 +52,9 @@
   async function remove(): Promise<void> {
     follow((await services.remove(service.project, service.name)).value, 'the service is not running');
   }
+  async function operate(operation: keyof typeof OPERATIONS): Promise<void> {
+    follow((await services.operate(service.project, service.name, operation)).value, operation === 'start' ? 'the service was not stopped; scale it to add replicas' : 'the service is not running');
+  }
   function close(): void {
     asking = null;
     chosen = null;
@@ -59,6 +68,9 @@
   {#if role}<ActButton why={role}>Scale</ActButton>
   {:else}
     <button type="button" class="button" disabled={service.release === null} onclick={() => ((replicas = service.wanted), (asking = 'scale'))}>Scale</button>
+    {#each offered as operation (operation)}
+      <button type="button" class="button" onclick={() => (asking = operation)}>{OPERATIONS[operation][0]}</button>
+    {/each}
     {#if former}<button type="button" class="button" onclick={() => (chosen = former)}>{toReleaseWords(former.number, current?.number ?? null)}</button>{/if}
     <button type="button" class="button danger" onclick={() => (asking = 'remove')}>Remove</button>
   {/if}
@@ -83,6 +95,12 @@
 {:else if asking === 'remove'}
   <ConfirmDialog title="Remove {fullName(service)}?" action="Remove 1 service" danger typed={fullName(service)} command={`muster services rm ${shellQuote(fullName(service))}`} act={remove} onclose={close}>
     <p>{fullName(service)}: {count(service.replicas.length, 'replica')} {service.replicas.length === 1 ? 'is' : 'are'} stopped and removed. Volumes are kept. The next deployment recreates the service if it is still in the Compose file.</p>
+  </ConfirmDialog>
+{:else if asking}
+  {@const operation = asking}
+  {@const [verb, effect] = OPERATIONS[operation]}
+  <ConfirmDialog title="{verb} {fullName(service)}?" action="{verb} 1 service" danger={operation === 'stop'} command={`muster services ${operation} ${shellQuote(fullName(service))}`} act={() => operate(operation)} onclose={close}>
+    <p>{effect}</p>
   </ConfirmDialog>
 {/if}
 

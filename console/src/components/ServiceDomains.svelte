@@ -7,10 +7,10 @@
   import Section from './Section.svelte';
 
   const { project, service }: { project: string; service: string } = $props();
-  const list = new Watched(ingress.domains);
+  const list = new Watched(() => Promise.all([ingress.domains(), ingress.rules()]));
   $effect(() => list.follow('projects'));
-  const domains = $derived(list.value?.filter((domain) => domain.project === project && domain.service === service) ?? []);
+  const domains = $derived(list.value?.[0].filter((domain) => domain.project === project && domain.service === service) ?? []);
 </script>
 
 <Fault what="Could not load domains" error={list.error} />
-{#if domains.length > 0}<Section title="Domains"><DomainTable {domains} ondone={() => list.soon()} /></Section>{/if}
+{#if domains.length > 0}<Section title="Domains"><DomainTable {domains} rules={list.value?.[1] ?? []} ondone={() => list.soon()} /></Section>{/if}

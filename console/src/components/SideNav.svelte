@@ -1,6 +1,6 @@
 <!-- The main navigation: a sidebar on wide screens, and a panel behind the header's Menu button on narrow ones. -->
 <script lang="ts">
-  import { sectionOf, SECTIONS } from '../lib/navigation';
+  import { openTabs, sectionOf, SECTIONS } from '../lib/navigation';
   import type { Route } from '../lib/router.svelte';
   import Icon from './Icon.svelte';
 
@@ -19,8 +19,8 @@
     {#each groups as group (group)}
       <div role="group" aria-label={group || undefined}>
         {#if group}<p aria-hidden="true">{group}</p>{/if}
-        {#each SECTIONS.filter((section) => section.group === group) as section (section.label)}
-          <a href={Object.keys(section.tabs)[0]} aria-current={section === sectionOf(page) ? 'page' : undefined} onclick={onnavigate}><Icon icon={section.icon} />{section.label}</a>
+        {#each SECTIONS.filter((section) => section.group === group && openTabs(section.tabs).length > 0) as section (section.label)}
+          <a href={openTabs(section.tabs)[0]?.[0]} aria-current={section === sectionOf(page) ? 'page' : undefined} onclick={onnavigate}><Icon icon={section.icon} />{section.label}</a>
         {/each}
       </div>
     {/each}

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { access, ROLE_WORDS, ROLES, type User } from '../lib/access';
   import { asApiError, type ApiError, type Role } from '../lib/api';
+  import { scopeWords, type Scope } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { oneLine } from '../lib/text';
@@ -10,11 +11,13 @@
   import Age from './Age.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
+  import ScopeFields from './ScopeFields.svelte';
   import Secret from './Secret.svelte';
   import Table from './Table.svelte';
 
   const COLUMNS = [
-    { id: 'name', head: 'Name', least: 90 }, { id: 'role', head: 'Role', least: 100 }, { id: 'made', head: 'Created', least: 88, fold: 2 }, { id: 'does', head: 'Actions', least: 250, fold: 1, label: '' },
+    { id: 'name', head: 'Name', least: 90 }, { id: 'role', head: 'Role', least: 100 }, { id: 'scope', head: 'Scope', least: 120, fold: 3 },
+    { id: 'made', head: 'Created', least: 88, fold: 2 }, { id: 'does', head: 'Actions', least: 310, fold: 1, label: '' },
   ];
   /** Nobody locks himself out by a slip. */
   const isOwn = (user: User): boolean => user.name === session.user?.name;
@@ -23,6 +26,8 @@
   $effect(() => list.follow());
   let name = $state('');
   let role = $state<Role>('viewer');
+  let scope = $state.raw<Scope | null>(null);
+  let scoping = $state<{ name: string; scope: Scope | null } | null>(null);
   let secret = $state.raw<{ title: string; text: string } | null>(null);
   let error = $state.raw<ApiError | null>(null);
   let asking = $state.raw<{ what: 'disable' | 'enable' | 'reset' | 'delete'; user: User } | null>(null);
@@ -47,7 +52,7 @@
   const add = (event: SubmitEvent): void => {
     event.preventDefault();
     void tried(async () => {
-      keep((await access.addUser(name.trim(), role)).value);
+      keep((await access.addUser(name.trim(), role, scope)).value);
       name = '';
     });
   };
@@ -73,9 +78,11 @@
     <select class="field" aria-label="Role of {user.name}" value={user.role} onchange={(event) => tried(async () => keep((await access.changeUser(user.name, { role: event.currentTarget.value as Role })).value))}>
       {#each ROLES as one (one)}<option>{one}</option>{/each}
     </select>
+  {:else if id === 'scope'}<bdi class:muted={!user.scope}>{oneLine(scopeWords(user.scope), 300)}</bdi>
   {:else if id === 'made'}<Age time={user.created_at} />
   {:else}
     <div class="does">
+      {#if user.role !== 'admin'}<button type="button" class="button plain" aria-label="Scope of {user.name}" onclick={() => (scoping = { name: user.name, scope: user.scope ?? null })}>Scope</button>{/if}
       <button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>New password</button>
       <button type="button" class="button plain" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: user.disabled ? 'enable' : 'disable', user })}>{user.disabled ? 'Enable' : 'Disable'}</button>
       <button type="button" class="button plain danger" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: 'delete', user })}>Delete</button>
@@ -93,10 +100,18 @@
 <form class="fields" onsubmit={add}>
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Role <select class="field" bind:value={role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
+  <ScopeFields bind:scope />
   <ActButton submit {why}>Add user</ActButton>
 </form>
 <p class="muted small">{role}: {ROLE_WORDS[role]}. A password is generated and shown once.</p>
 
+{#if scoping}
+  {@const { name, scope } = scoping}
+  <ConfirmDialog title="Scope of {name}" action="Save scope" act={async () => keep((await access.changeUser(name, scope ? { scope } : { unscoped: true })).value)} onclose={() => (scoping = null)}>
+    <ScopeFields bind:scope={scoping.scope} />
+    <p>The role will apply {scope ? 'to ' : ''}<bdi>{scopeWords(scope)}</bdi>. This also limits the user's API tokens.</p>
+  </ConfirmDialog>
+{/if}
 {#if asking}
   {@const [title, action, text, flag] = words(asking.user.name)[asking.what]}
   <ConfirmDialog {title} {action} danger={asking.what === 'delete'} typed={asking.what === 'delete' ? asking.user.name : null} command="muster users {flag} {shellQuote(asking.user.name)}" {act} onclose={() => (asking = null)}>

@@ -15,11 +15,13 @@
     variables: string[];
     missing: Missing;
     given: Given;
+    /** Variables that keep the value of the last deployment unless another is entered. */
+    stored?: string[];
     onchange: (given: Given) => void;
     /** A secret was set: ask again. */
     onset: () => void;
   }
-  const { project, variables, missing, given, onchange, onset }: Props = $props();
+  const { project, variables, missing, given, stored = [], onchange, onset }: Props = $props();
   let contents = $state<Record<string, string>>({});
   let error = $state.raw<ApiError | null>(null);
   const files = $derived([...new Set([...Object.keys(given.files), ...missing.files])]);
@@ -48,9 +50,9 @@
     <legend>{count(variables.length, 'variable')} used in the file</legend>
     {#each variables as name (name)}
       <label for="{id}-{name}"><code>{name}</code>{#if missing.variables.includes(name)}{' '}<span class="missing small">not set</span>{/if}</label>
-      <input class="field" id="{id}-{name}" value={given.variables[name] ?? ''} autocomplete="off" spellcheck="false" oninput={(event) => onchange({ ...given, variables: { ...given.variables, [name]: event.currentTarget.value } })} />
+      <input class="field" id="{id}-{name}" value={given.variables[name] ?? ''} placeholder={stored.includes(name) ? 'unchanged' : ''} autocomplete="off" spellcheck="false" oninput={(event) => onchange({ ...given, variables: { ...given.variables, [name]: event.currentTarget.value } })} />
     {/each}
-    <p class="muted small">Values are kept on this page only. Empty values are not sent.</p>
+    <p class="muted small">Values are not saved with the draft. Empty values are not sent.</p>
   </fieldset>
 {/if}
 {#if files.length > 0}

@@ -1,10 +1,11 @@
 // Users, API tokens, enrolment tokens and the own password as the API has them.
 import { api, type Role, type Tagged } from './api';
 import type { Schema } from './openapi';
+import type { Scope } from './scopes';
 
 export type CreatedAccess = Schema['CreatedAccess'];
-export type User = Schema['Account'];
-export type ApiToken = Schema['ApiToken'];
+export type User = Schema['ScopedAccount'];
+export type ApiToken = Schema['ScopedApiToken'];
 export type CreatedApiToken = Schema['CreatedApiToken'];
 export type EnrolToken = Schema['Token'];
 export type TokenRotation = Schema['TokenRotation'];
@@ -22,13 +23,13 @@ const user = (name: string): string => `/users/${encodeURIComponent(name)}`;
 
 export const access = {
   users: (): Promise<Schema['AccountList']> => api.get('/users'),
-  addUser: (name: string, role: Role): Promise<Tagged<User>> => api.write('POST', '/users', { name, role }),
-  changeUser: (name: string, change: { role?: Role; disabled?: boolean; password?: true }): Promise<Tagged<User>> => api.write('PATCH', user(name), change),
+  addUser: (name: string, role: Role, scope: Scope | null): Promise<Tagged<User>> => api.write('POST', '/users', { name, role, scope }),
+  changeUser: (name: string, change: Schema['AccountChange']): Promise<Tagged<User>> => api.write('PATCH', user(name), change),
   createdBy: (name: string): Promise<Schema['CreatedAccessList']> => api.get(`${user(name)}/access`),
   removeUser: (name: string): Promise<Tagged<void>> => api.write('DELETE', user(name)),
   tokens: (): Promise<Schema['ApiTokenList']> => api.get('/api-tokens'),
-  addToken: (label: string, role: Role, days: number | null): Promise<Tagged<CreatedApiToken>> =>
-    api.write('POST', '/api-tokens', { label, role, ...(days ? { expires_in: `${days}d` } : {}) }),
+  addToken: (label: string, role: Role, days: number | null, scope: Scope | null): Promise<Tagged<CreatedApiToken>> =>
+    api.write('POST', '/api-tokens', { label, role, scope, ...(days ? { expires_in: `${days}d` } : {}) }),
   revoke: (id: string): Promise<Tagged<void>> => api.write('DELETE', `/api-tokens/${encodeURIComponent(id)}`),
   enrolTokens: (): Promise<Schema['TokenList']> => api.get('/tokens'),
   revokeEnrolToken: (id: string): Promise<Tagged<void>> => api.write('DELETE', `/tokens/${encodeURIComponent(id)}`),

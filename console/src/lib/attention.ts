@@ -2,16 +2,17 @@
 import { api, type AgentPage, type Assignment, type Overview } from './api';
 import { assignments } from './assignments';
 import { isCritical, problemsOf } from './host-words';
-import { hosts, type Host } from './hosts';
-import { ingress, routeName, type Domain } from './ingress';
+import type { Host } from './hosts';
+import { routeName, type Domain } from './ingress';
 import { pausedAt, revisionLabel } from './rollout-words';
 import { agentHref, assignmentHref, deploymentHref, hostHref, serviceHref } from './router.svelte';
 import { fullName, isAsMeant, stateWords } from './service-words';
-import { services, type Deployment, type Service } from './services';
-import { taskName, taskPath, tasks, type Job } from './tasks';
+import type { Deployment, Service } from './services';
+import { session } from './session.svelte';
+import { taskName, taskPath, type Job } from './tasks';
 import { count } from './text';
-import { trust, type TrustStatus } from './trust';
-import { volumes, type Volume } from './volumes';
+import type { TrustStatus } from './trust';
+import type { Volume } from './volumes';
 
 export interface Concern {
   tone: 'bad' | 'warn';
@@ -26,7 +27,7 @@ export interface Concern {
 export interface Sources {
   assignments: Assignment[] | null;
   agents: AgentPage | null;
-  approvals: TrustStatus | null;
+  approvals: Pick<TrustStatus, 'pending'> | null;
   hosts: Host[] | null;
   services: Service[] | null;
   deployments: Deployment[] | null;
@@ -35,8 +36,9 @@ export interface Sources {
   volumes: Volume[] | null;
 }
 
-const items = <T>(page: { items: T[] }): T[] => page.items;
 const orNull = <T>(read: Promise<T>): Promise<T | null> => read.catch(() => null);
+/** Not through each feature's client, which would add all of them to the first load. */
+const list = <T>(path: string): Promise<T[] | null> => orNull(api.get<{ items: T[] }>(path).then(({ items }) => items));
 
 async function allAssignments(): Promise<Assignment[]> {
   let page = await assignments.list({ limit: '500' });
@@ -46,16 +48,16 @@ async function allAssignments(): Promise<Assignment[]> {
 }
 
 export async function readFleet(): Promise<Pick<Sources, 'assignments' | 'agents' | 'approvals'>> {
-  const [all, agents, approvals] = await Promise.all([orNull(allAssignments()), orNull(api.agents('health=unhealthy&state=connected&limit=3')), orNull(trust.status())]);
+  const pending = session.scope ? api.get<{ items: unknown[] }>('/trust/agents?state=pending&limit=100').then(({ items }) => ({ pending: items.length })) : api.get<TrustStatus>('/trust');
+  const [all, agents, approvals] = await Promise.all([orNull(allAssignments()), orNull(api.agents('health=unhealthy&state=connected&limit=3')), orNull(pending)]);
   return { assignments: all, agents, approvals };
 }
 
 export async function readHosting(): Promise<Omit<Sources, 'assignments' | 'agents' | 'approvals'>> {
-  const read = await Promise.all([
-    orNull(hosts.list().then(items)), orNull(services.list().then(items)), orNull(services.deployments({ limit: '200' }).then(items)),
-    orNull(ingress.domains()), orNull(tasks.jobs().then(items)), orNull(volumes.list()),
+  const [hosts, services, deployments, domains, jobs, volumes] = await Promise.all([
+    list<Host>('/hosts'), list<Service>('/services'), list<Deployment>('/deployments?limit=200'), list<Domain>('/domains'), list<Job>('/jobs'), list<Volume>('/volumes'),
   ]);
-  return { hosts: read[0], services: read[1], deployments: read[2], domains: read[3], jobs: read[4], volumes: read[5] };
+  return { hosts, services, deployments, domains, jobs, volumes };
 }
 
 function ofRollout(one: Assignment): Concern[] {

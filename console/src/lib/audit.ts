@@ -65,6 +65,9 @@ const DONE: Record<string, string> = {
   'restore.start': 'started a restore in', 'restore.switch': 'switched to restored volumes in', 'restore.fail': 'recorded a failed restore in',
   'agent-binary.upload': 'uploaded', 'host-upgrade.start': 'started', 'host-upgrade.cancel': 'cancelled', 'host-upgrade.end': 'finished',
   'service.exec': 'ran a command in', 'service.port-forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
+  'approval-rule.create': 'created', 'approval-rule.delete': 'deleted', 'client-ca.create': 'created', 'client-ca.retire': 'retired', 'database.rewind': 'detected lost changes in', 'registry.grant': 'changed the grants of',
+  'domain-rules.change': 'changed the access rules of', 'domain-rules.remove': 'removed the access rules of', 'dns-provider.set': 'set', 'dns-provider.remove': 'removed',
+  'project.export': 'read the source of', 'project.set-variables': 'changed the variables of', 'service.restart': 'restarted', 'service.stop': 'stopped', 'service.start': 'started',
 };
 
 /** What a filter can be, with the words that it is known by. */
@@ -84,11 +87,12 @@ export function actionSentence(action: string): string {
 /** What actions are about, where their name does not say. */
 const OBJECTS: Record<string, string> = {
   agent_binary: 'agent-binary', host_upgrade: 'host-upgrade',
-  label: 'agent', 'build.cancel': 'task', 'build.start': 'project', 'job.cancel': 'task', 'job.run': 'service', restore: 'project', 'backup.start': 'volume', 'backup-schedule': 'volume',
+  'domain-rules': 'domain', label: 'agent', 'build.cancel': 'task', 'build.start': 'project', 'job.cancel': 'task', 'job.run': 'service', restore: 'project', 'backup.start': 'volume', 'backup-schedule': 'volume',
 };
 const KINDS: Record<string, string> = {
   'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
   config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
+  'approval-rule': 'approval rule', 'client-ca': 'client CA', 'dns-provider': 'DNS provider',
 };
 
 /** "configuration web", "assignment 7". */

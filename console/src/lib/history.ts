@@ -9,6 +9,7 @@ const agent = (uid: string): string => `/agents/${encodeURIComponent(uid)}`;
 
 export const history = {
   timeline: (uid: string): Promise<Schema['Timeline']> => api.get(`${agent(uid)}/timeline`),
+  output: (uid: string): Promise<Schema['AgentOutput']> => api.get(`${agent(uid)}/output`),
   messages: (uid: string): Promise<Schema['Messages']> => api.get(`${agent(uid)}/messages`),
 };
 
@@ -18,6 +19,8 @@ const TURNS: Record<string, string> = {
   'agent.connected': 'connected',
   'agent.disconnected': 'disconnected',
   'agent.health': 'reported its health',
+  'agent.failed': 'became unhealthy',
+  'agent.recovered': 'recovered',
   'agent.released': 'was released in a rollout batch',
 };
 

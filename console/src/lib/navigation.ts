@@ -1,6 +1,7 @@
 // The sidebar's sections and the tabs of each. The command palette lists the same pages.
 import { Boxes, FileCode, History, LayoutDashboard, Package, RadioTower, Rocket, Server, Settings, type IconNode } from 'lucide';
 import { projectHref, routeOf, type Route } from './router.svelte';
+import { session } from './session.svelte';
 
 export interface Tab {
   href: string;
@@ -38,6 +39,13 @@ export const SECTIONS: NavSection[] = [
   },
 ];
 
+/** Pages about the whole installation, whose API refuses a user with a scope. */
+const UNSCOPED = /^\/(packages|connections|mesh|upgrades|hosts\/add$|settings($|\/(?!tokens|account)))/;
+export const isOutOfScope = (path: string): boolean => session.scope !== null && UNSCOPED.test(path);
+
+/** The addresses and names of the tabs that the user can open. */
+export const openTabs = (tabs: Record<string, string> = {}): [string, string][] => Object.entries(tabs).filter(([href]) => !isOutOfScope(href));
+
 export function sectionOf(page: Route['page']): NavSection | undefined {
   return SECTIONS.find(({ tabs, details }) => details.includes(page) || Object.keys(tabs).some((href) => routeOf(href).page === page));
 }
@@ -53,6 +61,6 @@ export function tabsOf(path: string, search: string): { label: string; parts: Ta
     return { label: 'Project pages', parts: [{ href: projectHref(project), name: `Project ${project}`, here: route.page === 'project' }, ...lists] };
   }
   const section = SECTIONS.find(({ tabs }) => path in tabs);
-  const parts = Object.entries(section?.tabs ?? {}).map(([href, name]) => ({ href, name, here: href === path }));
+  const parts = openTabs(section?.tabs).map(([href, name]) => ({ href, name, here: href === path }));
   return parts.length > 1 ? { label: 'Section pages', parts } : null;
 }

@@ -24,11 +24,14 @@ export interface components {
             disabled?: boolean | null;
             password?: components["schemas"]["NewPassword"] | null;
             role?: components["schemas"]["Role"] | null;
+            scope?: components["schemas"]["Scope"] | null;
+            /** @description `true` removes the scope, so that the role applies everywhere. */
+            unscoped?: boolean;
         };
         /** @description Response of `GET /users`. */
         AccountList: {
             /** @description Every user by name. */
-            items: components["schemas"]["Account"][];
+            items: components["schemas"]["ScopedAccount"][];
         };
         /** @enum {string} */
         ActorKind: "user" | "token" | "system";
@@ -205,6 +208,11 @@ export interface components {
             /** @description `service.name`. */
             name: string | null;
         };
+        /** @description Response of `GET /agents/{uid}/output`. */
+        AgentOutput: {
+            /** @description The last lines of standard output and standard error, oldest first, with secrets masked. */
+            text: string;
+        };
         /** @description Response of `GET /agents`. */
         AgentPage: {
             /** @description The page's agents. */
@@ -236,7 +244,7 @@ export interface components {
             connected_since: string | null;
             /** @description The status text of that report. */
             health_status: string | null;
-            /** @description Its last health report; `null` when it never reported health. */
+            /** @description Its last health report; `null` if it never reported health, and while it is disconnected. */
             healthy: boolean | null;
             /** @description `host.name`. */
             host: string | null;
@@ -335,7 +343,7 @@ export interface components {
         /** @description Response of `GET /api-tokens`. */
         ApiTokenList: {
             /** @description The caller's tokens, or all tokens for administrators; newest first. */
-            items: components["schemas"]["ApiToken"][];
+            items: components["schemas"]["ScopedApiToken"][];
         };
         /** @description An auto-approval rule, and the body of `POST /trust/rules`. */
         ApprovalRule: {
@@ -683,6 +691,13 @@ export interface components {
             /** @description `server` first, then by name. */
             items: components["schemas"]["BackupTarget"][];
         };
+        /** @description A user of basic authentication. */
+        BasicAuthUser: {
+            /** @description The user name. */
+            name: string;
+            /** @description Only its hash is stored. An existing user keeps the password if it is omitted. */
+            password?: string | null;
+        };
         /** @description Body and response of `POST /blobs/missing`. */
         BlobList: {
             /** @description SHA-256 of each blob, in lowercase hexadecimal. */
@@ -778,6 +793,13 @@ export interface components {
         };
         /** @enum {string} */
         ChangeKind: "added" | "removed" | "changed";
+        /** @description Body of `PATCH /projects/{project}/variables`. */
+        ChangeVariables: {
+            /** @description New values by name; `null` removes a variable. Others are kept. */
+            variables: {
+                [key: string]: string | null;
+            };
+        };
         /** @description Response of `POST /configs/check`. */
         Check: {
             outcome?: components["schemas"]["SaveOutcome"] | null;
@@ -1095,7 +1117,7 @@ export interface components {
             items: components["schemas"]["CreatedAccess"][];
         };
         /** @description Response of `POST /api-tokens`. */
-        CreatedApiToken: components["schemas"]["ApiToken"] & {
+        CreatedApiToken: components["schemas"]["ScopedApiToken"] & {
             /** @description The secret. It is not stored and cannot be shown again. */
             token: string;
         };
@@ -1175,14 +1197,17 @@ export interface components {
             env_files?: {
                 [key: string]: string;
             };
-            /** @description Compose files; later files override earlier ones. */
-            files: components["schemas"]["TextFile"][];
+            /** @description Compose files; later files override earlier ones. With `redeploy`, they replace the stored ones if given. */
+            files?: components["schemas"]["TextFile"][];
             /** @description Recreate replicas even if nothing changed. */
             force?: boolean;
+            /** @description Allow the host access that each service already has, and no more. */
+            keep_host_access?: boolean;
             /** @description Deployment message. */
             message?: string;
             /** @description Enabled profiles. */
             profiles?: string[];
+            redeploy?: components["schemas"]["Redeploy"] | null;
             /** @description Contents of the files that `secrets:` names, by path, in base64. */
             secret_files?: {
                 [key: string]: string;
@@ -1413,6 +1438,23 @@ export interface components {
         };
         /** @enum {string} */
         DiffLineKind: "same" | "added" | "removed";
+        /** @description A DNS provider, without its credential. */
+        DnsProvider: {
+            /** @description `HOST[:PORT]` of the primary name server for `rfc2136`, the URL of a `hook`, or another API URL for `cloudflare`. */
+            endpoint?: string;
+            /** @description `[ALGORITHM:]NAME` of the TSIG key for `rfc2136`, or a user name for a `hook` with basic authentication. */
+            key_name?: string;
+            /** @description `rfc2136`, `cloudflare` or `hook`. */
+            kind: string;
+            /** @description `HOST[:PORT]` of the name servers that must have a record before the CA is asked; empty for the zone's NS records. */
+            name_servers?: string[];
+            /** @description The provider's zones. Names in them use DNS-01, and can be wildcards. */
+            zones: string[];
+        };
+        /** @description Response of `GET /ingress/dns-provider`. */
+        DnsProviderState: {
+            provider: components["schemas"]["DnsProvider"] | null;
+        };
         /** @description A domain of a service. */
         Domain: {
             /** @description Replicas that it routes to. */
@@ -1485,6 +1527,49 @@ export interface components {
         };
         /** @enum {string} */
         DomainProtocol: "http" | "h2c";
+        /** @description The rules that were set for a name and path. They cover all longer paths, and for a wildcard all names that it matches. */
+        DomainRules: {
+            /** @description CIDR ranges of the clients that are admitted; empty for all. */
+            allow: string[];
+            forward_auth: components["schemas"]["ForwardAuth"] | null;
+            /** @description Headers that are set on responses. An empty value removes the header. */
+            headers: {
+                [key: string]: string;
+            };
+            /** @description Whether the kinds of rule that are not set here come from shorter paths and the wildcard. */
+            inherit: boolean;
+            /** @description The DNS name. */
+            name: string;
+            /** @description Path prefix; `/` for all paths. */
+            path: string;
+            /** @description The URL that requests are redirected to, with their path and query appended. */
+            redirect: string | null;
+            /** @description User names of basic authentication. */
+            users: string[];
+            /** @description Where the rules are not in force, or do not work as intended. */
+            warnings: string[];
+        };
+        /** @description Body of `PATCH /domain-rules/{name}`. An omitted rule keeps its value, and an empty one is removed. */
+        DomainRulesChange: {
+            /** @description IP addresses or CIDR ranges. */
+            allow?: string[] | null;
+            forward_auth?: components["schemas"]["ForwardAuth"] | null;
+            /** @description All response headers. */
+            headers?: {
+                [key: string]: string;
+            } | null;
+            /** @description Whether the kinds of rule that are not set here come from shorter paths and the wildcard. At first `true`. */
+            inherit?: boolean | null;
+            /** @description A DNS name or URL. */
+            redirect?: string | null;
+            /** @description All users of basic authentication. */
+            users?: components["schemas"]["BasicAuthUser"][] | null;
+        };
+        /** @description Response of `GET /domain-rules`. */
+        DomainRulesList: {
+            /** @description By name and path. */
+            items: components["schemas"]["DomainRules"][];
+        };
         /** @enum {string} */
         DomainSource: "compose" | "manual";
         /** @description A side of `POST /configs/diff`. */
@@ -1657,6 +1742,15 @@ export interface components {
              * @description Matching agents that stay, because they are connected or disconnected too recently.
              */
             kept: number;
+        };
+        /** @description A service that approves a request by answering with status 2xx. */
+        ForwardAuth: {
+            /** @description `NAME/PATH` on a domain that Muster serves, such as `auth.example.com/oauth2/auth`. */
+            address: string;
+            /** @description Headers of its response that are passed to the application. Clients cannot send them. */
+            copy_headers?: string[];
+            /** @description Where a browser goes after status 401, with the requested URL in the parameter `rd`. */
+            sign_in?: string | null;
         };
         /** @description How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing. */
         GateCoverage: {
@@ -2345,6 +2439,7 @@ export interface components {
             password?: string | null;
             /** @description `viewer`, `operator` or `admin`. */
             role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
         };
         /** @description Body of `POST /restarts`. */
         NewAgentRestart: {
@@ -2366,6 +2461,7 @@ export interface components {
             label: string;
             /** @description `viewer`, `operator` or `admin`; cannot exceed the caller's role. */
             role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
         };
         /** @description Body of `POST /assignments`. */
         NewAssignment: {
@@ -2420,6 +2516,13 @@ export interface components {
             /** @description The message type, at most 256 bytes. */
             type: string;
         };
+        /** @description Body of `PUT /ingress/dns-provider`. */
+        NewDnsProvider: {
+            /** @description The provider. */
+            provider: components["schemas"]["DnsProvider"];
+            /** @description The TSIG key in base64, the API token, or the hook's bearer token or password. It is never returned. */
+            secret: string;
+        };
         /** @description Body of `POST /domains`. Omitted options have the defaults of `x-muster.domains`. */
         NewDomain: {
             /** @description Whether it gets a certificate and HTTP redirects to HTTPS. */
@@ -2450,6 +2553,13 @@ export interface components {
              * @description Longest wait for response headers.
              */
             timeout_ms?: number | null;
+        };
+        /** @description Body of `POST /domain-rules`. */
+        NewDomainWithRules: {
+            /** @description The domain. */
+            domain: components["schemas"]["NewDomain"];
+            /** @description Its rules. */
+            rules: components["schemas"]["DomainRulesChange"];
         };
         /** @description A file of a configuration, as it is sent to the server. */
         NewFile: {
@@ -3007,6 +3117,52 @@ export interface components {
             /** @description Sorted by name. */
             items: components["schemas"]["Project"][];
         };
+        /** @description Response of `GET /projects/{project}/source`. The contents of secrets are never included. */
+        ProjectSource: {
+            /**
+             * @description False if an older version deployed it. Only the text of the Compose files is known then, which is not enough
+             *     to redeploy.
+             */
+            complete: boolean;
+            /** @description Contents of the files that `configs:` names, by path, in base64. */
+            config_files: {
+                [key: string]: string;
+            };
+            /** @description The deployment that these files started; `null` if they changed no service. */
+            deployment: string | null;
+            /** @description Texts of the files that `env_file:`, `include:` and `extends:` name, by path. */
+            env_files: {
+                [key: string]: string;
+            };
+            /** @description Compose files; later files override earlier ones. */
+            files: components["schemas"]["TextFile"][];
+            /** @description What is stored for a redeployment but not returned: secrets, uploads and build contexts. */
+            omitted: string[];
+            /** @description Enabled profiles. */
+            profiles: string[];
+            /** @description The project. */
+            project: string;
+            /** @description The values that the files were read with, including those of project variables. */
+            variables: {
+                [key: string]: string;
+            };
+        };
+        /** @description A project variable. It overrides a variable of the same name that is sent with the Compose files. */
+        ProjectVariable: {
+            /** @description Its name. */
+            name: string;
+            /** @description RFC 3339. */
+            updated_at: string;
+            /** @description Who set it. */
+            updated_by: string;
+            /** @description Its value; `null` for viewers. */
+            value: string | null;
+        };
+        /** @description Response of `GET /projects/{project}/variables`. */
+        ProjectVariableList: {
+            /** @description Sorted by name. */
+            items: components["schemas"]["ProjectVariable"][];
+        };
         /** @description Body of `POST /images/prune`. */
         PruneImages: {
             /**
@@ -3041,6 +3197,21 @@ export interface components {
         Reason: {
             /** @description The reason to record. */
             reason?: string | null;
+        };
+        /** @description Deploys a project's stored source instead of uploaded files, with its uploads, built images and host access. */
+        Redeploy: {
+            /**
+             * @description The deployment whose source to use. Default: the latest one that was not rolled back.
+             * @default null
+             */
+            deployment?: string | null;
+            /**
+             * @description Project variables to change; `null` removes one. A deployment saves them, and a plan does not.
+             * @default {}
+             */
+            variables?: {
+                [key: string]: string | null;
+            };
         };
         /** @description A credential for a registry, without its password. */
         Registry: {
@@ -3534,6 +3705,37 @@ export interface components {
              */
             replicas: number;
         };
+        /** @description The part of the installation to which a role applies. Each list is a union; an empty one allows nothing of its kind. */
+        Scope: {
+            /**
+             * @description Agent labels, in the same form. Attributes that agents report do not count.
+             * @default []
+             */
+            agents?: string[];
+            /**
+             * @description Configuration names, or prefixes such as `shop-*`.
+             * @default []
+             */
+            configs?: string[];
+            /**
+             * @description Host labels, such as `team=shop,env=prod`, or `*` for all hosts.
+             * @default []
+             */
+            hosts?: string[];
+            /**
+             * @description Project names, or prefixes such as `shop-*`.
+             * @default []
+             */
+            projects?: string[];
+        };
+        /** @description A user account with its scope. */
+        ScopedAccount: components["schemas"]["Account"] & {
+            scope?: components["schemas"]["Scope"] | null;
+        };
+        /** @description An API token with its scope. */
+        ScopedApiToken: components["schemas"]["ApiToken"] & {
+            scope?: components["schemas"]["Scope"] | null;
+        };
         /** @description A secret of a project, without its content. */
         Secret: {
             /** @description RFC 3339. */
@@ -3628,6 +3830,10 @@ export interface components {
             token?: string | null;
             /** @description Who is logged in. */
             user: components["schemas"]["User"];
+        };
+        /** @description Response of `GET /session/scope`. */
+        SessionScope: {
+            scope: components["schemas"]["Scope"] | null;
         };
         /** @description Body of `PUT /backup-schedules`. It replaces the volume's schedule. */
         SetBackupSchedule: {
@@ -3835,7 +4041,7 @@ export interface components {
         Timeline: {
             /**
              * @description Newest first. Changes by users and API clients come from the audit log; of the agent's own events,
-             *     only the latest of each kind is kept.
+             *     the latest of each kind is kept, and the last 50 changes of health.
              */
             items: components["schemas"]["TimelineItem"][];
         };
@@ -3844,7 +4050,7 @@ export interface components {
             /**
              * @description What happened: an action of the audit log such as `agent.pin` or `assignment.set-revision`, or
              *     `agent.first-seen`, `agent.enrolled`, `agent.connected`, `agent.disconnected`, `agent.health`,
-             *     `agent.released`.
+             *     `agent.failed` (it became unhealthy), `agent.recovered`, `agent.released`.
              */
             action: string;
             actor: components["schemas"]["AuditActor"] | null;

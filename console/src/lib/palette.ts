@@ -2,7 +2,7 @@
 import { api } from './api';
 import { configs } from './configs';
 import { hosts } from './hosts';
-import { SECTIONS } from './navigation';
+import { isOutOfScope, SECTIONS } from './navigation';
 import { agentHref, configHref, hostHref, projectHref, serviceHref } from './router.svelte';
 import { services } from './services';
 
@@ -41,5 +41,5 @@ export async function find(text: string): Promise<{ hits: Hit[]; complete: boole
       .then(({ items }) => items.map(({ instance_uid, name, host }) => ({ kind: 'Agent', name: name ?? instance_uid, href: agentHref(instance_uid), detail: host ?? '' }))),
   ]);
   const found = lists.flatMap((list) => (list.status === 'fulfilled' ? list.value : []));
-  return { hits: [...matching(FIXED, text), ...found], complete: lists.every(({ status }) => status === 'fulfilled') };
+  return { hits: [...matching(FIXED.filter(({ href }) => !isOutOfScope(href)), text), ...found], complete: lists.every(({ status }) => status === 'fulfilled') };
 }

@@ -1,6 +1,6 @@
 // Asks the server what a deployment would do, a little after the last letter, and drops answers to older questions.
-import { services } from './services';
-import { outlookOf, outlookOfError, wishOf, type Given, type Outlook } from './wish';
+import { services, type Wish } from './services';
+import { outlookOf, outlookOfError, type Outlook } from './wish';
 
 const PAUSE_MS = 400;
 const NOTHING: Outlook = { plan: null, problems: [], faults: [], error: null };
@@ -16,16 +16,16 @@ export class PlanCheck {
     this.#ask = ask;
   }
 
-  soon(project: string, text: string, given: Given, force: boolean, allowHostAccess = false): void {
+  soon(project: string, wish: Wish | null): void {
     const turn = ++this.#turn;
     clearTimeout(this.#timer);
-    if (text.trim() === '' || project === '') {
+    if (!wish || project === '') {
       this.outlook = NOTHING;
       this.state = 'empty';
       return;
     }
     this.state = 'checking';
-    this.#timer = setTimeout(() => void this.#run(turn, project, text, given, force, allowHostAccess), PAUSE_MS);
+    this.#timer = setTimeout(() => void this.#run(turn, project, wish), PAUSE_MS);
   }
 
   end(): void {
@@ -33,8 +33,8 @@ export class PlanCheck {
     clearTimeout(this.#timer);
   }
 
-  async #run(turn: number, project: string, text: string, given: Given, force: boolean, allowHostAccess: boolean): Promise<void> {
-    const outlook = await this.#ask(project, wishOf(text, given, '', force, allowHostAccess)).then(outlookOf, outlookOfError);
+  async #run(turn: number, project: string, wish: Wish): Promise<void> {
+    const outlook = await this.#ask(project, wish).then(outlookOf, outlookOfError);
     if (turn !== this.#turn) return;
     this.outlook = outlook;
     this.state = outlook.error ? 'unchecked' : 'checked';

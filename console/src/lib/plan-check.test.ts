@@ -6,17 +6,17 @@ import type { Plan } from './services';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
-const given = { variables: {}, files: {} };
+const wish = (text: string) => ({ files: [{ name: 'compose.yaml', text }] });
 const plan = (project: string): Plan => ({ project, services: [], destructive: [], warnings: [], refusals: [], text: [] });
 
 test('letters in a row are one question, and an older answer is dropped', async () => {
   const answers: ((plan: Plan) => void)[] = [];
   const ask = vi.fn(() => new Promise<Plan>((resolve) => answers.push(resolve)));
   const check = new PlanCheck(ask);
-  check.soon('one', 'a', given, false);
-  check.soon('one', 'ab', given, false);
+  check.soon('one', wish('a'));
+  check.soon('one', wish('ab'));
   await vi.advanceTimersByTimeAsync(500);
-  check.soon('two', 'abc', given, false);
+  check.soon('two', wish('abc'));
   await vi.advanceTimersByTimeAsync(500);
   expect(ask).toHaveBeenCalledTimes(2);
   answers[1]?.(plan('two'));
@@ -28,10 +28,10 @@ test('letters in a row are one question, and an older answer is dropped', async 
 test('without a text or a name nothing is asked; without an answer nothing is called good', async () => {
   const ask = vi.fn(() => Promise.reject(new ApiError(0, 'no answer', 'gone')));
   const check = new PlanCheck(ask);
-  check.soon('', 'a', given, false);
+  check.soon('', wish('a'));
   await vi.advanceTimersByTimeAsync(500);
   expect([ask.mock.calls.length, check.state]).toEqual([0, 'empty']);
-  check.soon('one', 'a', given, false);
+  check.soon('one', wish('a'));
   await vi.advanceTimersByTimeAsync(500);
   expect([check.state, check.outlook.error?.status]).toEqual(['unchecked', 0]);
 });

@@ -1,5 +1,5 @@
 // Projects, services, deployments, secrets and registries as the API has them: shapes and calls. Pages hold no addresses of calls.
-import { api, type Tagged } from './api';
+import { api, type ApiError, type Tagged } from './api';
 import type { Schema } from './openapi';
 
 export type Replica = Schema['Replica'];
@@ -12,9 +12,8 @@ export type PlannedService = Schema['PlannedService'];
 export type Plan = Schema['Plan'];
 
 /** What is deployed: Compose files and what they refer to. */
-export type Wish = Required<Pick<
-  Schema['Deploy'], 'files' | 'variables' | 'env_files' | 'secret_files' | 'config_files' | 'message' | 'force' | 'allow_host_access'
->>;
+export type Wish = Schema['Deploy'];
+export type ProjectSource = Schema['ProjectSource'];
 
 export type ProjectSecret = Schema['Secret'];
 export type RegistryGrant = Schema['RegistryGrant'];
@@ -37,6 +36,14 @@ export const services = {
   /** The deployment, or nothing when all is as it should be already; so for all that begin one. */
   deploy: (project: string, wish: Wish): Promise<Tagged<Deployment | undefined>> => api.write('POST', `${projectPath(project)}/deployments`, wish),
   scale: (project: string, name: string, replicas: number): Promise<Tagged<Deployment | undefined>> => api.write('POST', `${servicePath(project, name)}/scale`, { replicas }),
+  operate: (project: string, name: string, action: 'restart' | 'stop' | 'start'): Promise<Tagged<Deployment | undefined>> => api.write('POST', `${servicePath(project, name)}/${action}`),
+  /** Null if nothing was deployed. For operators; each read is audited. */
+  source: async (project: string): Promise<ProjectSource | null> => {
+    if (!(await services.projects()).some(({ name }) => name === project)) return null;
+    return api.get<ProjectSource>(`${projectPath(project)}/source`).catch((error: ApiError) => (error.status === 404 ? null : Promise.reject(error)));
+  },
+  variables: async (project: string) => (await api.get<Schema['ProjectVariableList']>(`${projectPath(project)}/variables`)).items,
+  changeVariables: (project: string, variables: Record<string, string | null>) => api.write('PATCH', `${projectPath(project)}/variables`, { variables }),
   rollBack: (project: string, name: string, to: number, message: string): Promise<Tagged<Deployment | undefined>> =>
     api.write('POST', `${servicePath(project, name)}/rollback`, { to, message }),
   remove: (project: string, name: string): Promise<Tagged<Deployment | undefined>> => api.write('DELETE', servicePath(project, name)),

@@ -1,6 +1,7 @@
 // Who is signed in. The cookie itself is out of reach of script; this holds what the server says about it.
 import { api, ApiError, type Role, type Session } from './api';
 import { live } from './live.svelte';
+import type { Schema } from './openapi';
 
 const ROLES: Role[] = ['viewer', 'operator', 'admin'];
 
@@ -8,6 +9,8 @@ class SessionState {
   /** 'asking' until the server has said whether the cookie still holds. */
   phase = $state<'asking' | 'out' | 'in' | 'unreachable'>('asking');
   user = $state<Session['user'] | null>(null);
+  /** Where the user's role applies; null is everywhere. */
+  scope = $state.raw<Schema['Scope'] | null>(null);
   /** Why the sign-in page is shown to somebody who was in. */
   note = $state('');
 
@@ -24,7 +27,7 @@ class SessionState {
 
   async ask(): Promise<void> {
     try {
-      this.#in(await api.session());
+      await this.#in(await api.session());
     } catch (error) {
       if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.#out('');
       else this.phase = 'unreachable';
@@ -32,7 +35,7 @@ class SessionState {
   }
 
   async signIn(username: string, password: string): Promise<void> {
-    this.#in(await api.signIn(username, password));
+    await this.#in(await api.signIn(username, password));
   }
 
   async signOut(): Promise<void> {
@@ -40,7 +43,8 @@ class SessionState {
     this.#out('You are signed out.');
   }
 
-  #in(session: Session): void {
+  async #in(session: Session): Promise<void> {
+    this.scope = (await api.get<Schema['SessionScope']>('/session/scope')).scope;
     this.user = session.user;
     this.note = '';
     this.phase = 'in';

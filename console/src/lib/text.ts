@@ -57,3 +57,9 @@ export function hangClass(line: string): string {
   const indent = /^[ \t]*/.exec(line)?.[0].replaceAll('\t', '    ').length ?? 0;
   return `hang hang-${Math.min(24, indent - (indent % 2))}`;
 }
+
+/** The items of a list that was typed with commas or spaces between them. */
+export const wordsOf = (text: string): string[] => text.split(/[\s,]+/).filter(Boolean);
+
+/** The lines that are not blank, trimmed. */
+export const linesOf = (text: string): string[] => text.split('\n').map((line) => line.trim()).filter(Boolean);

@@ -78,10 +78,10 @@ export function firstWords(outlook: Pick<Outlook, 'plan' | 'problems'>, missing:
 }
 
 /** The body of a plan or deployment. A file that is named goes along in every form: the server takes the one it needs. */
-export function wishOf(text: string, given: Given, message = '', force = false, allowHostAccess = false): Wish {
+export function wishOf(text: string, given: Given, message = '', force = false, allowHostAccess = false) {
   const contents = Object.fromEntries(Object.entries(given.files).map(([path, bytes]) => [path, base64(bytes)]));
   const decoder = new TextDecoder();
   const texts = Object.fromEntries(Object.entries(given.files).map(([path, bytes]) => [path, decoder.decode(bytes)]));
   const variables = Object.fromEntries(Object.entries(given.variables).filter(([, value]) => value !== ''));
-  return { files: [{ name: COMPOSE_FILE, text }], variables, env_files: texts, secret_files: contents, config_files: contents, message, force, allow_host_access: allowHostAccess };
+  return { files: [{ name: COMPOSE_FILE, text }], variables, env_files: texts, secret_files: contents, config_files: contents, message, force, allow_host_access: allowHostAccess } satisfies Wish;
 }

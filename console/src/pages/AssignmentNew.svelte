@@ -4,6 +4,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import GateCoverage from '../components/GateCoverage.svelte';
   import Impact from '../components/Impact.svelte';
   import MissingComponents from '../components/MissingComponents.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -176,6 +177,7 @@
         {#if preview}
           <Impact impact={preview.impact} />
           <MissingComponents missing={preview.missing_components} />
+          <GateCoverage gates={preview.gates} />
           {#if preview.changes > 0}
             <ul class="effects">
               {#each taken as one (`${one.config} ${one.revision}`)}

@@ -21,7 +21,7 @@
 
   const FILTERS = { approved: 'approved', old: 'on an old credential', rejected: 'rejected', revoked: 'revoked' };
   const watched = new Watched(trust.status);
-  $effect(() => watched.follow('agents'));
+  $effect(() => (session.scope ? undefined : watched.follow('agents')));
   const status = $derived(watched.value);
   const filter = $derived(new URLSearchParams(router.search).get('state') ?? 'approved');
   const why = $derived(session.whyNot('operator'));
@@ -34,15 +34,15 @@
 <div class="page">
   <PageTitle title="Certificates" summary={status && `${count(status.pending, 'agent')} pending approval; ${number(status.registered)} with an issued credential.`} />
   <Fault what="Could not load the trust status" error={watched.error} />
-  {#if status}
-    {#if status.on_old_credential > 0}
+  {#if status || session.scope}
+    {#if status?.on_old_credential}
       <Notice title="Rotation in progress: {number(status.on_old_credential)} of {count(status.registered, 'agent')} still on the old credential.">
         <a href="/certificates?state=old">Show these agents</a>
       </Notice>
     {/if}
-    <Section title="Approval queue" aside={number(status.pending)}>
+    <Section title="Approval queue" aside={status && number(status.pending)}>
       <TrustTable filter="pending" caption="Pending agents" none="No agents are waiting." />
-      {#if status.pending > 1}<div class="fields"><ActButton {why} onclick={() => (bulk = 'approve')}>Approve by selector</ActButton></div>{/if}
+      {#if !status || status.pending > 1}<div class="fields"><ActButton {why} onclick={() => (bulk = 'approve')}>Approve by selector</ActButton></div>{/if}
     </Section>
     <Section title="Agent credentials">
       <div class="actions">
@@ -51,10 +51,12 @@
             {#each Object.entries(FILTERS) as [value, label] (value)}<option {value}>{label}</option>{/each}
           </select>
         </label>
-        <ActButton why={why ?? (status.registered === 0 ? 'No credentials have been issued; see the policy.' : null)} onclick={() => (bulk = 'rotate')}>Rotate credentials</ActButton>
+        <ActButton why={why ?? (status?.registered === 0 ? 'No credentials have been issued; see the policy.' : null)} onclick={() => (bulk = 'rotate')}>Rotate credentials</ActButton>
       </div>
       {#key filter}<TrustTable {filter} caption="Agents by trust state" none="No agents in this state" />{/key}
     </Section>
+  {/if}
+  {#if status}
     <div class="two">
       <div>
         <Section title="Auto-approval rules"><ApprovalRules rules={status.rules} {ondone} /></Section>

@@ -1,8 +1,9 @@
 <!-- Deploying a Compose file from here: written or pasted, with what is wrong in its place, what it wants beside itself,
      and the plan in words above the button. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
+  import { tick, untrack } from 'svelte';
   import ActButton from '../components/ActButton.svelte';
+  import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CodeEditor from '../components/CodeEditor.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
@@ -15,23 +16,32 @@
   import WishInputs from '../components/WishInputs.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
   import { missingInputs } from '../lib/compose-inputs';
+  import type { Problem } from '../lib/configs';
   import { dropDraft, keepDraft, readDraft } from '../lib/drafts';
   import { clock } from '../lib/clock.svelte';
   import { live } from '../lib/live.svelte';
   import { PlanCheck } from '../lib/plan-check.svelte';
   import { deploymentHref, projectHref, router } from '../lib/router.svelte';
   import { deployWords } from '../lib/service-words';
-  import { isName, NAME_RULE, projectPath, services } from '../lib/services';
+  import { isName, NAME_RULE, projectPath, services, type ProjectSource } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
-  import { count, visible } from '../lib/text';
+  import { count, oneLine, visible } from '../lib/text';
   import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
 
   const asked = new URLSearchParams(router.search).get('project') ?? '';
   /** A key that no configuration can have. */
   const DRAFT = ` deploy ${asked}`;
   const kept = readDraft(DRAFT);
-  let text = $state(kept?.files[0]?.body ?? '');
+  const EMPTY = [{ name: COMPOSE_FILE, body: '' }];
+  let files = $state.raw(kept?.files ?? EMPTY);
+  let opened = $state(0);
+  let draftAt = $state(kept?.at ?? null);
+  /** What the project was last deployed from, and the variables that are set on it. */
+  let source = $state.raw<ProjectSource | null>(null);
+  let fixed = $state.raw<string[]>([]);
+  let loading = $state(asked !== '' && !session.whyNot('operator'));
+  let sourceError = $state.raw<ApiError | null>(null);
   let typed = $state(kept?.name || asked);
   let message = $state(kept?.message ?? '');
   let force = $state(false);
@@ -45,21 +55,29 @@
   let editor = $state<CodeEditor>();
   const check = new PlanCheck();
 
+  const file = $derived(files[opened] ?? EMPTY[0]!);
+  const text = $derived(files.map(({ body }) => body).join('\n'));
   const project = $derived(typed.trim() || nameIn(text) || '');
+  /** The server adds the stored variables, files, uploads and built images. */
+  const stored = $derived(source?.complete && project === asked ? source : null);
+  const wish = $derived({
+    ...wishOf(text, given, '', force, allowHostAccess), files: files.map(({ name, body }) => ({ name, text: body })), ...(stored && { redeploy: {} }),
+  });
+  const fileFlags = $derived(files.map(({ name }) => `-f ${shellQuote(name)}`).join(' '));
   const accessFlag = $derived(allowHostAccess ? ' --allow-host-access' : '');
   const outlook = $derived(check.outlook);
   const plan = $derived(outlook.plan);
   const missing = $derived(missingInputs(text, given, outlook));
-  const variables = $derived([...new Set([...variablesIn(text), ...missing.variables, ...Object.keys(given.variables)])]);
+  const variables = $derived([...new Set([...variablesIn(text), ...missing.variables, ...Object.keys(given.variables)])].filter((name) => project !== asked || !fixed.includes(name)));
   const removed = $derived(plan?.services.filter((one) => one.change === 'removed') ?? []);
   const isNothing = $derived(plan !== null && plan.services.length > 0 && plan.services.every((one) => one.change === 'unchanged'));
 
   function look(): void {
     nothing = false;
-    if (!session.whyNot('operator')) check.soon(isName(project) ? project : '', text, given, force, allowHostAccess);
+    if (!session.whyNot('operator')) check.soon(isName(project) ? project : '', loading || text.trim() === '' ? null : wish);
   }
   $effect(() => {
-    void [project, text, given, force, allowHostAccess];
+    void [project, wish, loading];
     untrack(look);
   });
   $effect(() => live.listen((names) => {
@@ -69,19 +87,47 @@
 
   function keep(): void {
     if (text === '' && message === '') dropDraft(DRAFT);
-    else keepDraft(DRAFT, { files: [{ name: COMPOSE_FILE, body: text }], message, basedOn: null, name: typed, description: '', at: new Date(clock.now).toISOString() });
+    else keepDraft(DRAFT, { files, message, basedOn: null, name: typed, description: '', at: new Date(clock.now).toISOString() });
   }
 
   function write(next: string): void {
-    text = next;
+    files = files.map((one) => (one === file ? { ...one, body: next } : one));
     keep();
+  }
+
+  function openSource(): void {
+    if (source?.files.length) [files, opened] = [source.files.map(({ name, text: body }) => ({ name, body })), 0];
+  }
+
+  async function load(): Promise<void> {
+    try {
+      source = await services.source(asked);
+      if (source) fixed = (await services.variables(asked)).map(({ name }) => name);
+      if (!kept) openSource();
+    } catch (cause) {
+      sourceError = asApiError(cause);
+    }
+    loading = false;
+  }
+  if (untrack(() => loading)) void load();
+
+  function discard(): void {
+    dropDraft(DRAFT);
+    draftAt = null;
+    openSource();
+  }
+
+  async function goTo(problem: Problem): Promise<void> {
+    opened = Math.max(0, files.findIndex(({ name }) => name === problem.file));
+    await tick();
+    editor?.goTo(problem);
   }
 
   async function deploy(): Promise<void> {
     busy = true;
     error = null;
     try {
-      const { value } = await services.deploy(project, wishOf(text, given, message.trim(), force, allowHostAccess));
+      const { value } = await services.deploy(project, { ...wish, message: message.trim() });
       dropDraft(DRAFT);
       if (value) router.go(deploymentHref(value.id));
       else nothing = true;
@@ -97,6 +143,7 @@
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
+    if (loading) return 'Loading the deployed files.';
     if (text.trim() === '') return 'Enter a Compose file.';
     if (project === '') return 'Enter a project name above, or set name: in the file.';
     if (!isName(project)) return NAME_RULE;
@@ -118,18 +165,23 @@
     <PageTitle title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null} />
     <p class="muted">The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.</p>
   </header>
-  {#if asked && text === ''}<Notice title="Paste the project's whole Compose file.">The console cannot load the file that was last deployed.</Notice>{/if}
+  <Fault what="Could not load the deployed files" error={sourceError} />
+  {#if source && draftAt}
+    <Notice tone="warn" title="This is your draft, not the deployed file.">Last edited <Age time={draftAt} />. <button type="button" class="button" onclick={discard}>Discard draft</button></Notice>
+  {:else if source && !source.complete}<Notice title="An older version of Muster deployed this project.">Its variables and referenced files were not stored; enter them again.</Notice>{/if}
   <div class="two">
     <div>
-      <Section title={COMPOSE_FILE}>
+      <Section title={oneLine(file.name, 80)}>
         <div class="file">
           <div class="actions">
             <label>Project <input class="field" bind:value={typed} oninput={keep} placeholder={nameIn(text) ?? 'defaults to name:'} autocomplete="off" autocapitalize="none" spellcheck="false" aria-invalid={project !== '' && !isName(project)} /></label>
+            {#if files.length > 1}<label>File <select class="field" bind:value={opened}>{#each files as { name }, at (at)}<option value={at}>{oneLine(name, 80)}</option>{/each}</select></label>{/if}
             {#if text === '' && !asked}<button type="button" class="button" onclick={() => write(FIRST_COMPOSE)}>Start from an example</button>{/if}
           </div>
-          <CodeEditor bind:this={editor} name={COMPOSE_FILE} {text} problems={outlook.problems.filter((one) => one.file === '' || one.file === COMPOSE_FILE)} onchange={write} />
+          {#if loading}<p class="muted" role="status">Loading the deployed files</p>
+          {:else}<CodeEditor bind:this={editor} name={file.name} text={file.body} problems={outlook.problems.filter((one) => one.file === '' || one.file === file.name)} onchange={write} />{/if}
           {#if check.state !== 'empty' && !outlook.error && (plan || outlook.problems.length > 0)}
-            <ProblemList problems={outlook.problems} state={check.state} lead="The file has " rule={['It cannot be deployed with errors.', '']} ongo={(problem) => editor?.goTo(problem)} />
+            <ProblemList problems={outlook.problems} state={check.state} lead="The file has " rule={['It cannot be deployed with errors.', '']} ongo={goTo} />
           {/if}
         </div>
       </Section>
@@ -137,7 +189,7 @@
     <div>
       {#if variables.length > 0 || missing.files.length > 0 || missing.secrets.length > 0 || Object.keys(given.files).length > 0}
         <Section title="Inputs">
-          <WishInputs {project} {variables} {missing} {given} onchange={(next) => (given = next)} onset={look} />
+          <WishInputs {project} {variables} {missing} {given} stored={Object.keys(stored?.variables ?? {})} onchange={(next) => (given = next)} onset={look} />
         </Section>
       {/if}
       <Section title="Plan" aside={check.state === 'checking' ? 'computing' : null}>
@@ -172,8 +224,8 @@
     </div>
   </div>
   <AsCommand
-    command="muster deploy -f {COMPOSE_FILE}{project ? ` -p ${shellQuote(project)}` : ''}{force ? ' --force' : ''}{accessFlag}" call={curl(window.location.origin, `${api.base}${projectPath(project || 'PROJECT')}`)}
-    more={[{ name: 'plan only', text: `muster diff -f ${COMPOSE_FILE}${project ? ` -p ${shellQuote(project)}` : ''}${accessFlag}` }]} />
+    command="muster deploy {fileFlags}{project ? ` -p ${shellQuote(project)}` : ''}{force ? ' --force' : ''}{accessFlag}" call={curl(window.location.origin, `${api.base}${projectPath(project || 'PROJECT')}`)}
+    more={[{ name: 'plan only', text: `muster diff ${fileFlags}${project ? ` -p ${shellQuote(project)}` : ''}${accessFlag}` }]} />
 </div>
 
 {#if asking && plan}

@@ -3,7 +3,9 @@
   import ActButton from '../components/ActButton.svelte';
   import AddDomain from '../components/AddDomain.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import DnsProvider from '../components/DnsProvider.svelte';
   import DomainCertificates from '../components/DomainCertificates.svelte';
+  import DomainRuleList from '../components/DomainRuleList.svelte';
   import DomainTable from '../components/DomainTable.svelte';
   import Fault from '../components/Fault.svelte';
   import IngressDialog from '../components/IngressDialog.svelte';
@@ -21,7 +23,7 @@
   import { Watched } from '../lib/watched.svelte';
 
   const COLUMNS = [{ id: 'name', head: 'Host', least: 110 }, { id: 'state', head: 'State', least: 120 }, { id: 'addresses', head: 'Addresses', least: 130, fold: 1, class: 'mono' }];
-  const watched = new Watched(() => Promise.all([ingress.domains(), ingress.certificates(), ingress.status()]));
+  const watched = new Watched(() => Promise.all([ingress.domains(), ingress.rules(), session.scope ? null : Promise.all([ingress.certificates(), ingress.status()])]));
   $effect(() => watched.follow('projects', 'hosts'));
   const ondone = (): void => watched.soon();
   let adding = $state(false);
@@ -46,11 +48,18 @@
   <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))} />
   <Fault what="Could not load domains" error={watched.error} />
   {#if watched.value}
-    {@const [domains, certificates, { hosts, settings }] = watched.value}
+    {@const [domains, rules] = watched.value}
     <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton></div>
-    <DomainTable domains={domains.filter(inScope)} {ondone} />
+    <DomainTable domains={domains.filter(inScope)} {rules} {ondone} />
+    {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {rules} {ondone} /></Section>{/if}
+  {/if}
+  {#if watched.value?.[2]}
+    {@const [certificates, { hosts, settings }] = watched.value[2]}
     <div class="two">
-      <div><Section title="TLS certificates"><DomainCertificates {certificates} {ondone} /></Section></div>
+      <div>
+        <Section title="TLS certificates"><DomainCertificates {certificates} {ondone} /></Section>
+        <Section title="DNS provider"><DnsProvider /></Section>
+      </div>
       <div>
         <Section title="Ingress hosts" aside="point DNS at these addresses"><Table caption="Hosts" columns={COLUMNS} rows={hosts} key={(host) => host.id} {cell} none="No ingress hosts" /></Section>
         <Section title="Ingress settings">

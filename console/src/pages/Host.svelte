@@ -25,6 +25,7 @@
   import { clock } from '../lib/clock.svelte';
   import { agentsSelector, cpuUse, diskUse, hostMark, hostSentence, isCritical, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
   import { hostPath, hosts, isDraining } from '../lib/hosts';
+  import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { bytes, count, number, oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -37,7 +38,7 @@
   async function read() {
     const one = await hosts.get(known ?? asked);
     known = one.value.id;
-    const [replicas, compose, trail] = await Promise.all([hosts.replicas(one.value.name), hosts.composeProjects(known), audit.list({ object: `host/${one.value.name}`, limit: '20' }).catch(() => null)]);
+    const [replicas, compose, trail] = await Promise.all([hosts.replicas(one.value.name), session.scope ? { items: [] } : hosts.composeProjects(known), audit.list({ object: `host/${one.value.name}`, limit: '20' }).catch(() => null)]);
     return { ...one, replicas, compose: compose.items, trail };
   }
   const watched = new Watched(read);

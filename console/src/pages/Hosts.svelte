@@ -49,8 +49,8 @@
           {#each SHOWN as word (word)}<option value={word}>{word === 'needs you' ? 'needs attention' : word}</option>{/each}
         </select>
       </label>
-      <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
-      {#if session.whyNot('operator')}<a href="/hosts/add">Join tokens</a>{/if}
+      <ActButton look="primary" why={session.scope ? 'Requires a role without a scope.' : session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
+      {#if session.whyNot('operator') && !session.scope}<a href="/hosts/add">Join tokens</a>{/if}
     </div>
     {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No matching hosts <a href="/hosts">Show all hosts</a></p>{/if}
     {#if found.length < all.length && found.length > 0}<p class="muted small">{number(found.length)} of {count(all.length, 'host')}. <a href="/hosts">Show all</a></p>{/if}

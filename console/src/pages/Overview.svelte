@@ -18,6 +18,7 @@
   import { configSentence, fleetSentence } from '../lib/sentence';
   import { isAsMeant } from '../lib/service-words';
   import { servicePath } from '../lib/services';
+  import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { CONFIG_STATES } from '../lib/states';
   import { number } from '../lib/text';
@@ -36,7 +37,7 @@
   $effect(() => ofFleet.follow('agents', 'assignments'));
   $effect(() => ofHosting.follow('hosts', 'projects'));
   $effect(() => {
-    if (seen?.agents.total === 0 && ofHosting.value?.hosts?.length === 0) checklist.begin();
+    if (!session.scope && seen?.agents.total === 0 && ofHosting.value?.hosts?.length === 0) checklist.begin();
   });
 
   const hosts = $derived(ofHosting.value?.hosts ?? []);
@@ -58,6 +59,7 @@
   <PageTitle title="Overview" summary={seen && fleetSentence(seen.agents)} />
   {#if checklist.open}<LazyPage load={loadChecklist} props={{ dismissible: true }} />{/if}
   {#if !seen}<p class="muted" role="status">Loading overview</p>
+  {:else if tiles.length === 0 && session.scope}<p class="muted">Nothing is in your scope yet.</p>
   {:else if tiles.length === 0}
     <div class="actions">{#if !checklist.open}<a class="button primary" href="/connect">Connect a Collector</a>{/if}<a class="button" href="/hosts/add">Add a Docker host</a></div>
   {:else}

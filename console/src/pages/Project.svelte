@@ -7,6 +7,7 @@
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import ProjectMap from '../components/ProjectMap.svelte';
+  import ProjectVariables from '../components/ProjectVariables.svelte';
   import RemoveProject from '../components/RemoveProject.svelte';
   import SecretList from '../components/SecretList.svelte';
   import Section from '../components/Section.svelte';
@@ -55,6 +56,7 @@
       </Section>
       <div class="two">
         <div>
+          <Section title="Variables"><ProjectVariables project={name} /></Section>
           <Section title="Secrets"><SecretList project={name} /></Section>
           <Section title="Volumes" aside={number(project.volumes.length)}>
             {#if project.volumes.length > 0}

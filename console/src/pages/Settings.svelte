@@ -12,6 +12,7 @@
   import Webhooks from '../components/Webhooks.svelte';
   import { ROLE_WORDS, ROLES } from '../lib/access';
   import { api } from '../lib/api';
+  import { scopeWords } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { oneLine } from '../lib/text';
@@ -23,7 +24,7 @@
 
 <div class="page">
   <header>
-    <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role})" />
+    <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role}{session.scope ? ` of ${oneLine(scopeWords(session.scope), 200)}` : ''})" />
   </header>
   <div class="parts">
     {#if tab === 'tokens'}

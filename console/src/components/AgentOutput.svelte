@@ -1,0 +1,43 @@
+<!-- The last lines that an agent under Muster's supervisor printed. They are fetched from the agent on request. -->
+<script lang="ts">
+  import { asApiError, type AgentDetail, type ApiError } from '../lib/api';
+  import { history } from '../lib/history';
+  import { session } from '../lib/session.svelte';
+  import { visible } from '../lib/text';
+  import ActButton from './ActButton.svelte';
+  import CopyButton from './CopyButton.svelte';
+  import Fault from './Fault.svelte';
+
+  const { agent }: { agent: AgentDetail } = $props();
+  let text = $state<string | null>(null);
+  let busy = $state(false);
+  let error = $state.raw<ApiError | null>(null);
+  const why = $derived(session.whyNot('operator') ?? (agent.state === 'disconnected' ? 'The agent is disconnected.' : null));
+
+  async function load(): Promise<void> {
+    [busy, error] = [true, null];
+    try {
+      text = (await history.output(agent.instance_uid)).text;
+    } catch (cause) {
+      error = asApiError(cause);
+    }
+    busy = false;
+  }
+</script>
+
+<div class="form">
+  {#if text}
+    <!-- A region that scrolls must be reachable by keyboard. -->
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
+    {#key text}<pre role="region" aria-label="Output" tabindex="0" {@attach (node) => node.scrollTo(0, node.scrollHeight)}>{visible(text)}</pre>{/key}
+  {:else if text === ''}<p class="muted">The agent has printed nothing.</p>{/if}
+  <Fault what="Could not fetch the output" {error} />
+  <div class="actions">
+    <ActButton {why} {busy} onclick={load}>{text === null ? 'Show recent output' : 'Refresh'}</ActButton>
+    {#if text}<CopyButton {text} what="output" />{/if}
+  </div>
+</div>
+
+<style>
+  pre { max-height: 360px; overflow-y: auto; padding: var(--u2); border: 1px solid var(--line); border-radius: var(--radius); background: var(--bg-sunk); white-space: pre-wrap; overflow-wrap: anywhere; }
+</style>
