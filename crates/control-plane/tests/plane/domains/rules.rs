@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{IngressHost, NAME, refused, until_shown, web};
 use crate::hosts::{Api, deployed};
-use crate::world::World;
+use crate::world::{PASSWORD, World};
 
 async fn set(api: &Api<'_>, place: &str, change: Value) -> Value {
     let (status, body) = api.call("PATCH", &format!("/domain-rules/{place}"), Some(change)).await;
@@ -26,6 +26,8 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
     let world = World::start(dir.path()).await;
     let api = Api::of(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
+    let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
+    host.outbox.send(ToServer::IngressStatus(status)).unwrap();
     let early = set(&api, NAME, json!({"users": [{"name": "ann", "password": "open sesame"}]})).await;
     assert!(early["warnings"][0].as_str().unwrap().contains("no domain has this name"), "{early}");
     deployed(&api, &web(1, NAME)).await;
@@ -125,6 +127,41 @@ async fn bad_rules_are_refused_and_add_no_domain() {
         let shown = set(&api, NAME, json!({"forward_auth": {"address": address}})).await;
         assert!(shown["warnings"].to_string().contains(warning), "{shown}");
     }
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scope_reaches_only_the_rules_of_names_that_are_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::of(&world).await;
+    let _host = IngressHost::join(&world, &api, "h1").await;
+    deployed(&api, &web(1, "[own.test, shared.test]")).await;
+    let files = json!({"files": [{"name": "compose.yaml", "text": web(1, "[blog.test, shared.test/blog]")}]});
+    assert!(api.call("POST", "/projects/blog/deployments", Some(files)).await.0.is_success());
+    let closed = json!({"allow": ["192.0.2.1"]});
+    set(&api, "blog.test", closed.clone()).await;
+    let user =
+        json!({"name": "ann", "role": "operator", "password": PASSWORD, "scope": {"projects": ["shop"]}});
+    assert!(api.call("POST", "/users", Some(user)).await.0.is_success());
+    let token = world.session("ann", PASSWORD).await;
+    let call = async |method: &str, path: &str| {
+        let request =
+            reqwest::Client::new().request(method.parse().unwrap(), format!("{}/api/v1{path}", world.url()));
+        request.bearer_auth(&token).json(&closed).send().await.unwrap()
+    };
+    for (method, path, status) in [
+        ("PATCH", "/domain-rules/own.test", 200),
+        ("PATCH", "/domain-rules/shared.test", 403),
+        ("PATCH", "/domain-rules/*.test", 403),
+        ("PATCH", "/domain-rules/unclaimed.test", 403),
+        ("DELETE", "/domain-rules/blog.test", 403),
+        ("GET", "/ingress/dns-provider", 403),
+    ] {
+        assert_eq!(call(method, path).await.status().as_u16(), status, "{method} {path}");
+    }
+    let listed = call("GET", "/domain-rules").await.text().await.unwrap();
+    assert!(listed.contains("own.test") && !listed.contains("blog.test"), "{listed}");
     world.stop().await;
 }
 
