@@ -21,6 +21,10 @@ COMMON = ("--output", "--url", "--token", "--fingerprint")
 UNFLAGGED = (
     ("MUSTER_CONFIG_DIR", "CLI", "Directory of `contexts.json`, which holds the logins. Defaults to `$XDG_CONFIG_HOME/muster`, else `~/.config/muster`."),
     ("XDG_CONFIG_HOME HOME", "CLI", "See `MUSTER_CONFIG_DIR`. `HOME` also expands `~` in the paths of Compose files."),
+    ("MUSTER_ID_TOKEN", "`muster login --ci`", "The [CI job's OIDC token](../../guide/sign-in.md#ci-jobs)"),
+    ("ACTIONS_ID_TOKEN_REQUEST_URL ACTIONS_ID_TOKEN_REQUEST_TOKEN", "The same", "Where GitHub Actions provides that token"),
+    ("BROWSER", "`muster login --sso`", "The program that opens a URL. Defaults to `open` on macOS and `xdg-open` elsewhere."),
+    ("DISPLAY WAYLAND_DISPLAY SSH_CONNECTION", "The same", "Without a display or over SSH, the URL is printed instead"),
     ("NO_COLOR", "All", "Disables colours in logs and in `muster logs`"),
     ("RUST_LOG", "Server, host agent, supervisor", "Log filter, such as `warn` or `debug`"),
     ("COMPOSE_FILE COMPOSE_PATH_SEPARATOR", "Commands that read Compose files", "Default for `--file`, and its separator (`:`)"),
