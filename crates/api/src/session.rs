@@ -1,5 +1,7 @@
 //! /api/v1/session: log in, ask who one is, log out.
 
+pub mod sign_in;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -23,6 +23,11 @@ pub enum ResetError {
     /// There is no such user.
     #[error("user {0} not found")]
     NoUser(String),
+    /// The user belongs to the identity provider.
+    #[error(
+        "user {0} signs in through the identity provider and has no password; name a local user with --user"
+    )]
+    NotLocal(String),
     /// The database or the password failed.
     #[error(transparent)]
     Setup(#[from] SetupError),
@@ -34,8 +39,8 @@ impl From<StoreError> for ResetError {
     }
 }
 
-/// Gives a user (`admin` when none is named) a new password, which is returned, and ends the user's sessions. Works
-/// while the server runs: it looks sessions up for each request.
+/// Gives a user (`admin` when none is named) a new password, which is returned, ends the user's sessions, removes
+/// the user's second factor and switches password login on. Works while the server runs, which caches none of these.
 pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -> Result<String, ResetError> {
     storage.check_marker().map_err(SetupError::from)?;
     if storage.database_url.is_none() && !storage.database().exists() {
@@ -44,12 +49,20 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
     let (storage, version) = (storage.clone(), version.to_owned());
     let store = blocking(move || storage.administer(&version)).await?.map_err(SetupError::from)?;
     let name = user.unwrap_or(ADMIN);
-    store.user_by_name(name).await?.ok_or_else(|| ResetError::NoUser(name.to_owned()))?;
+    let user = store.user_by_name(name).await?.ok_or_else(|| ResetError::NoUser(name.to_owned()))?;
+    if !user.is_local() {
+        return Err(ResetError::NotLocal(name.to_owned()));
+    }
+    if !store.password_login().await? {
+        let entry = AuditEntry::of_system(clock::now(), "password-login.set", "password-login");
+        store.set_password_login(true, entry).await?;
+    }
     let (password, hash) = new_password().await?;
     // In the same transaction the store ends the user's sessions. Whoever resets a login means it to work.
     let change = UserChange { password_hash: Some(hash), disabled: Some(false), ..UserChange::default() };
     let entry = AuditEntry::of_system(clock::now(), "user.reset-login", format!("user/{name}"));
-    store.change_user(name, change, Expected::Any, entry).await?;
+    store.change_user(name, change, Expected::Any, entry.clone()).await?;
+    store.remove_totp(user.id, AuditEntry { action: "user.disable-totp", ..entry }).await?;
     tokio::task::spawn_blocking(move || store.close()).await.ok();
     Ok(password)
 }

@@ -66,6 +66,13 @@ pub struct User {
     pub version: u64,
 }
 
+impl User {
+    /// Whether the user has a password here. Users of the identity provider have none.
+    pub const fn is_local(&self) -> bool {
+        !self.password_hash.is_empty()
+    }
+}
+
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("User")

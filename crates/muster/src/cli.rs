@@ -31,6 +31,7 @@ pub(crate) mod jobs;
 pub(crate) mod mesh;
 mod packages;
 mod services;
+pub(crate) mod sign_in;
 pub(crate) mod streams;
 pub(crate) mod supervisor;
 pub(crate) mod volumes;
@@ -185,6 +186,8 @@ pub(crate) enum Command {
     Users(access::UsersArgs),
     /// Manage API tokens
     ApiTokens(access::ApiTokensArgs),
+    #[command(flatten)]
+    SignIn(sign_in::SignInCommand),
     /// Change your own password
     Passwd(access::PasswdArgs),
     /// Show and export the audit log
@@ -361,6 +364,8 @@ pub(crate) struct LoginArgs {
     /// SHA-256 fingerprint of the server or CA public key, as printed by the server
     #[arg(long, env = "MUSTER_FINGERPRINT", value_name = "HEX")]
     pub(crate) fingerprint: Option<String>,
+    #[command(flatten)]
+    pub(crate) method: sign_in::LoginMethod,
     /// Do not switch to the new context; select it with --context
     #[arg(long)]
     pub(crate) keep_current: bool,
@@ -386,6 +391,8 @@ pub(crate) struct AdminArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminVerb {
     /// Reset a user's password, print it and end the user's sessions
+    ///
+    /// Also removes the user's second factor and switches password login on.
     ResetLogin(ResetLogin),
     /// Create the key file that the servers of a PostgreSQL installation share
     GenerateKey {

@@ -78,6 +78,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::ApiTokens(args) => command::api_tokens(args, global),
         Command::Passwd(args) => command::passwd(&args, global),
         Command::Audit(args) => command::audit(args, global),
+        Command::SignIn(args) => command::sign_in(args, global),
         Command::Admin(args) => command::admin(args),
         Command::Backup(args) => command::backup(&args),
         Command::Restore(args) => command::restore(&args),

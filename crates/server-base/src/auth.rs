@@ -6,6 +6,7 @@ mod origin;
 mod password;
 pub(crate) mod routes;
 mod session;
+pub(crate) mod sign_in;
 pub(crate) mod task;
 mod throttle;
 

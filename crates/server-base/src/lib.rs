@@ -49,6 +49,7 @@ pub fn start(context: &Context) {
 /// Starts the background tasks that only the leader runs.
 pub fn lead(context: &Context) {
     context.spawn(auth::task::run(context.store.clone()));
+    context.spawn(auth::sign_in::recheck::run(context.clone()));
     context.spawn(blobs::expire(context.store.clone()));
     context.spawn(alerts::notifier::run(context.store.clone()));
     context.spawn(webhooks::run(context.clone()));

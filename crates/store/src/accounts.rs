@@ -1,5 +1,7 @@
 //! People who sign in. Hashing and checking passwords is the control plane's; their sessions are in [`crate::sessions`].
 
+pub mod sign_in;
+
 use model::{Role, Scope, TokenHash, UnixMillis, User, UserId};
 use serde_json::{Value, json};
 
@@ -241,11 +243,12 @@ fn revoke_join_tokens(db: &Db<'_>, name: &str, entry: &AuditEntry) -> Result<(),
     Ok(())
 }
 
-/// Looks at the rows as they will be.
+/// Looks at the rows as they will be. A local administrator must remain, for recovery without the identity provider.
 fn an_admin_is_left(conn: &Connection) -> Result<(), StoreError> {
-    let sql = "SELECT EXISTS (SELECT 1 FROM account WHERE role = ?1 AND disabled_at IS NULL)";
+    let sql = "SELECT EXISTS (SELECT 1 FROM account WHERE role = ?1 AND disabled_at IS NULL AND access_until IS NULL)";
     let is_left: bool = conn.query_row(sql, [Role::Admin.as_str()], |row| row.get(0))?;
-    is_left.then_some(()).ok_or(StoreError::LastAdmin)
+    is_left.then_some(()).ok_or(StoreError::LastAdmin)?;
+    sign_in::an_admin_can_sign_in(conn)
 }
 
 /// What the audit trail says of a user.

@@ -80,7 +80,7 @@ impl Store {
     }
 
     /// The token whose text has this hash, if it works at `now`: it is not revoked and not expired, and its owner
-    /// is there and not disabled.
+    /// is there, is not disabled and has not lost access.
     pub async fn api_access(
         &self,
         hash: TokenHash,
@@ -90,7 +90,7 @@ impl Store {
             let mut statement = reader.conn.prepare_cached(&format!(
                 "SELECT {COLUMNS}, a.role, a.scope FROM api_token t JOIN account a ON a.name = t.created_by
                  WHERE t.sha256 = ?1 AND t.revoked_at IS NULL AND (t.expires_at IS NULL OR t.expires_at > ?2)
-                 AND a.disabled_at IS NULL",
+                 AND a.disabled_at IS NULL AND (a.access_until IS NULL OR a.access_until > ?2)",
             ))?;
             let found = statement
                 .query_row((hash.0, now.0), |row| Ok((from_row(row), row.get::<_, String>(9)?, row.get(10)?)))

@@ -91,7 +91,9 @@ pub enum StoreError {
     #[error("{0} was modified concurrently; reload it and retry")]
     Changed(&'static str),
     /// Nobody could administer the server any more.
-    #[error("this is the last administrator who can sign in; create another one first")]
+    #[error(
+        "this is the last administrator who can sign in, or the last local one; create another one first"
+    )]
     LastAdmin,
     /// A stored value makes no sense to this build.
     #[error("cannot decode a stored {0}")]

@@ -49,13 +49,14 @@ impl Store {
         .await
     }
 
-    /// The session of this hash that has not ended at `now`, unless its user is disabled.
+    /// The session of this hash that has not ended at `now`, unless its user is disabled or has lost access.
     pub async fn session(&self, hash: TokenHash, now: UnixMillis) -> Result<Option<Session>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at, a.scope
                  FROM session s JOIN account a ON a.id = s.account_id
-                 WHERE s.sha256 = ?1 AND s.expires_at > ?2 AND a.disabled_at IS NULL",
+                 WHERE s.sha256 = ?1 AND s.expires_at > ?2 AND a.disabled_at IS NULL
+                 AND (a.access_until IS NULL OR a.access_until > ?2)",
             )?;
             statement.query_row((hash.0, now.0), |row| Ok(session(hash, row))).optional()?.transpose()
         })

@@ -1,5 +1,7 @@
 //! Calls about access: users, API tokens, passwords, the audit trail.
 
+mod sign_in;
+
 use std::time::Duration;
 
 use reqwest::Method;

@@ -30,6 +30,9 @@ fn mask(value: &mut Value) {
                     ("url", _) if is_webhook => *value = "***".into(),
                     ("value", Value::String(_)) if is_variable => *value = "***".into(),
                     ("secret" | "ssh_key", Value::String(_)) => *value = "***".into(),
+                    ("code" | "verifier" | "otpauth_uri", Value::String(_)) | ("recovery_codes", _) => {
+                        *value = "***".into();
+                    }
                     ("text", Value::String(_)) if is_file => *value = "***".into(),
                     (name, Value::String(_)) if SECRET.contains(&name) => *value = "***".into(),
                     (name, Value::Object(inner)) if SECRETS.contains(&name) => {

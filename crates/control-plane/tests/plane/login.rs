@@ -1,5 +1,7 @@
 //! Logging in: cookies and tokens, the CSRF header, the budgets, what each route says to strangers.
 
+mod sign_in;
+
 use api::problem::Problem;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::json;

@@ -44,7 +44,22 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "agent",
         ],
     ),
-    ("Access", &["login", "logout", "whoami", "context", "passwd", "users", "api-tokens", "audit"]),
+    (
+        "Access",
+        &[
+            "login",
+            "logout",
+            "whoami",
+            "context",
+            "passwd",
+            "users",
+            "api-tokens",
+            "sso",
+            "totp",
+            "ci-rules",
+            "audit",
+        ],
+    ),
     (
         "Server",
         &["server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "webhooks", "admin", "bench"],

@@ -24,12 +24,12 @@ fn reset_login(ResetLogin { data_dir, user, database }: ResetLogin) -> Result<()
     let storage = Storage::new(data_dir, database.database_url, None).map_err(Failure::usage)?;
     let reset = admin::reset_login(&storage, Some(&user), env!("CARGO_PKG_VERSION"));
     let password = runtime()?.block_on(reset).map_err(|error| match error {
-        ResetError::NoUser(_) => Failure::new(Kind::NotFound, error.to_string()),
+        ResetError::NoUser(_) | ResetError::NotLocal(_) => Failure::new(Kind::NotFound, error.to_string()),
         other => Failure::of(&other),
     })?;
     output::line(&format!(
         "user      {user}\npassword  {password}\nAll sessions of {user} were revoked. This password is \
-         shown once."
+         shown once.\nPassword login is on, and {user} has no second factor."
     ))
 }
 

@@ -1,9 +1,13 @@
 //! `muster login`, `muster whoami` and `muster logout`.
 
+mod ci;
+mod sso;
+
 use std::io::{self, IsTerminal, Read, Write};
 
 use api::client::presented_keys;
-use api::session::Login;
+use api::session::sign_in::{TOTP_REQUIRED, TotpLogin};
+use api::session::{Login, Session};
 use api::{Client, ClientError, Trust};
 use serde::Serialize;
 
@@ -21,14 +25,21 @@ pub(crate) fn login(args: LoginArgs, global: &Global) -> Result<(), Failure> {
 async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     let url = args.url.trim_end_matches('/').to_owned();
     let (client, pin) = trusted(&url, args.fingerprint.as_deref(), global).await?;
-    let password = password(args.password_stdin, &args.user)?;
-    let login = Login { username: args.user, password, want_token: true };
-    let session = client.login(&login).await.map_err(refused)?;
+    let (token, who, until) = if let Some(rule) = &args.method.ci {
+        let issued = ci::log_in(&client, rule, args.method.audience.as_deref()).await?;
+        (Some(issued.token), format!("ci:{rule}"), issued.expires_at)
+    } else {
+        let session = match args.method.sso {
+            true => sso::log_in(&client, args.method.no_browser).await?,
+            false => with_password(&client, &args).await?,
+        };
+        (session.token, session.user.name, session.expires_at)
+    };
     let name = global.context.clone().unwrap_or_else(|| host_of(&url));
     let mut contexts = Contexts::load()?;
     let before = contexts.current.clone();
     let turn = if args.keep_current { Turn::No } else { Turn::ToIt };
-    let context = Context { url: url.clone(), token: session.token, spki_sha256: pin };
+    let context = Context { url: url.clone(), token, spki_sha256: pin };
     let is_current = contexts.put(&name, context, turn);
     contexts.save()?;
     let told = match (is_current, before.filter(|before| *before != name)) {
@@ -40,10 +51,40 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
             format!("Context {name} saved but not selected; use it with --context {name}.")
         }
     };
-    output::line(&format!(
-        "Logged in to {url} as {} until {}.\n{told}",
-        session.user.name, session.expires_at
-    ))
+    output::line(&format!("Logged in to {url} as {who} until {until}.\n{told}"))
+}
+
+async fn with_password(client: &Client, args: &LoginArgs) -> Result<Session, Failure> {
+    // Older servers do not have this route.
+    if client.sign_in_methods().await.is_ok_and(|methods| !methods.password) {
+        return Err(Failure::new(Kind::Refused, "password login is off on this server")
+            .hint("Add --sso. To recover, run on the server's machine: muster admin reset-login"));
+    }
+    let password = password(args.password_stdin, &args.user)?;
+    let login = Login { username: args.user.clone(), password, want_token: true };
+    match client.login(&login).await {
+        Err(ClientError::Problem(problem)) if problem.kind == TOTP_REQUIRED => {}
+        other => return other.map_err(refused),
+    }
+    let code = match args.method.code.clone() {
+        Some(code) => code,
+        None if io::stdin().is_terminal() => ask("Code from your authenticator app, or a recovery code: ")?,
+        None => {
+            return Err(Failure::usage("this user has a second factor").hint("Pass its code with --code."));
+        }
+    };
+    let Login { username, password, want_token } = login;
+    client.login_with_totp(&TotpLogin { username, password, code, want_token }).await.map_err(refused)
+}
+
+/// Shows a prompt and reads one line.
+pub(super) fn ask(question: &str) -> Result<String, Failure> {
+    prompt(question)?;
+    let mut answer = String::new();
+    match io::stdin().read_line(&mut answer).map_err(|error| Failure::of(&error))? {
+        0 => Err(Failure::usage("standard input ended without an answer")),
+        _ => Ok(answer.trim_end_matches(['\r', '\n']).to_owned()),
+    }
 }
 
 /// A wrong password is not a reason to "log in first".

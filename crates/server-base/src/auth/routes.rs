@@ -3,7 +3,7 @@
 mod api_tokens;
 mod passwords;
 pub(super) mod scope;
-mod session;
+pub(super) mod session;
 mod users;
 
 use utoipa_axum::router::OpenApiRouter;
@@ -21,4 +21,5 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(users::created_access))
         .routes(routes!(api_tokens::list, api_tokens::create))
         .routes(routes!(api_tokens::revoke))
+        .merge(super::sign_in::router())
 }

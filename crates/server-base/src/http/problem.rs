@@ -58,6 +58,11 @@ impl ApiError {
         Self::new(StatusCode::UNAUTHORIZED, "wrong-login", detail.to_owned())
     }
 
+    /// 401: a second factor, an identity provider's answer or a CI job's token is missing or not accepted.
+    pub fn unauthorized(kind: &'static str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, kind, detail.into())
+    }
+
     /// The same as 422 that names the field, if it is [`Self::wrong_login`]: the caller is logged in, only the
     /// password that came with the request is wrong.
     pub fn or_wrong_password(self, field: &str) -> Self {

@@ -1,14 +1,10 @@
 //! One delivery attempt: the request for the endpoint's kind, and a webhook's Standard Webhooks signature.
 
-use std::net::SocketAddr;
-use std::time::Duration;
-
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::alert::ChannelKind;
 use model::alert::notify::Message;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use store::webhooks::Delivery;
@@ -18,8 +14,7 @@ use super::mail::Mailer;
 use super::payloads;
 use crate::clock;
 use crate::http::context::Context;
-
-const TIMEOUT: Duration = Duration::from_secs(15);
+use crate::http::outgoing::{client, describe};
 
 /// The `webhook-id` header. The time keeps it unique after a restore.
 pub(super) fn message_id(delivery: &Delivery) -> String {
@@ -114,38 +109,6 @@ fn signature(key: &[u8], id: &str, seconds: i64, body: &str) -> String {
     let tag =
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), format!("{id}.{seconds}.{body}").as_bytes());
     format!("v1,{}", STANDARD.encode(tag))
-}
-
-/// Built per request: events are rare, and a CA added to the system takes effect without a restart.
-fn client(tls: bool) -> reqwest::Result<reqwest::Client> {
-    let builder = reqwest::Client::builder()
-        .dns_resolver(Resolver)
-        .redirect(reqwest::redirect::Policy::none())
-        .timeout(TIMEOUT);
-    // Plain HTTP must work on a machine without CA certificates.
-    if tls { builder } else { builder.tls_certs_only([]) }.build()
-}
-
-/// The root cause, without the URL.
-fn describe(error: reqwest::Error) -> String {
-    if error.is_timeout() {
-        return format!("no response within {} s", TIMEOUT.as_secs());
-    }
-    let error = error.without_url();
-    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
-    causes.last().map(ToString::to_string).unwrap_or_default()
-}
-
-/// DNS resolution without libc.
-struct Resolver;
-
-impl Resolve for Resolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        Box::pin(async move {
-            let found = outbound::dns::addresses(name.as_str()).await?;
-            Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
-        })
-    }
 }
 
 #[cfg(test)]

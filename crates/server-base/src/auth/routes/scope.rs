@@ -34,7 +34,7 @@ pub fn scope_from_api(scope: &api::scopes::Scope) -> Result<Scope, ApiError> {
 }
 
 /// Refuses a role that cannot be held within a scope.
-pub(super) fn check_role(role: Role, scope: Option<&Scope>) -> Result<(), ApiError> {
+pub(crate) fn check_role(role: Role, scope: Option<&Scope>) -> Result<(), ApiError> {
     if Scope::cap(role, scope) == role {
         return Ok(());
     }

@@ -28,7 +28,7 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 /// Longer names are not looked at.
 const MAX_NAME: usize = 256;
 
-/// Logs in.
+/// Logs in. For a user with a second factor, answers 401 `totp-required`; continue with `POST /sign-in/totp`.
 #[utoipa::path(post, path = "/session", operation_id = "log_in", tag = "access", request_body = Login, security(()),
     responses((status = OK, description = "The session. Sets the cookie unless a token was requested.",
         body = Session)))]
@@ -38,8 +38,19 @@ pub(super) async fn log_in(
     headers: HeaderMap,
     Body(login): Body<Login>,
 ) -> Result<Response, ApiError> {
+    log_in_locally(&context, client, &headers, login, None).await
+}
+
+/// Checks a password and, if the user has a second factor, its code.
+pub(crate) async fn log_in_locally(
+    context: &Context,
+    client: Client,
+    headers: &HeaderMap,
+    login: Login,
+    code: Option<&str>,
+) -> Result<Response, ApiError> {
     // Another site's page must not log a browser in as somebody else.
-    if is_foreign(&headers, &context.about.public_url) {
+    if is_foreign(headers, &context.about.public_url) {
         return Err(ApiError::foreign());
     }
     let Login { username, password, want_token } = login;
@@ -52,7 +63,22 @@ pub(super) async fn log_in(
             return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
         }
     }
-    let user = verify(&context, client, &username, password).await?;
+    if !context.store.password_login().await? {
+        return Err(ApiError::forbidden("password login is off; use single sign-on"));
+    }
+    let user = verify(context, client, &username, password).await?;
+    crate::auth::sign_in::totp::require(context, user.id, code).await?;
+    let (cookie, session) = begin_session(context, client, user, want_token).await?;
+    Ok((cookie, Json(session)).into_response())
+}
+
+/// Starts a session for a user who has been authenticated. Returns the cookie's header, unless a token is wanted.
+pub(crate) async fn begin_session(
+    context: &Context,
+    client: Client,
+    user: model::User,
+    want_token: bool,
+) -> Result<(HeaderMap, Session), ApiError> {
     let secret = SessionSecret::generate().map_err(|error| ApiError::internal(&error))?;
     let lifetime = if want_token { TOKEN_LIFETIME } else { CONSOLE_LIFETIME };
     let created_at = clock::now();
@@ -68,8 +94,8 @@ pub(super) async fn log_in(
         token: want_token.then(|| secret.as_str().to_owned()),
     };
     // Who wants a token keeps it; a cookie beside it would be a second key to the same door.
-    let cookie = (!want_token).then(|| cookie(&context, client, secret.as_str(), lifetime));
-    Ok((cookie.unwrap_or_default(), Json(answer)).into_response())
+    let cookie = (!want_token).then(|| cookie(context, client, secret.as_str(), lifetime));
+    Ok((cookie.unwrap_or_default(), answer))
 }
 
 /// The entry of a login: there is no caller yet.
@@ -95,7 +121,7 @@ async fn verify(
 ) -> Result<model::User, ApiError> {
     let address = client.address.ip();
     let attempt = context.throttle.take(address, username, clock::now()).map_err(ApiError::too_many)?;
-    let user = context.store.user_by_name(username).await?;
+    let user = context.store.user_by_name(username).await?.filter(model::User::is_local);
     let hash = user.as_ref().map(|user| user.password_hash.clone());
     match (context.passwords.verify(password, hash).await, user) {
         // Whether a user is disabled is told to nobody who does not know the password, nor to one who does.
@@ -111,6 +137,28 @@ async fn verify(
             Err(ApiError::wrong_login())
         }
     }
+}
+
+/// Checks the caller's own password, sent in `field`.
+pub(crate) async fn verify_own(
+    context: &Context,
+    client: Client,
+    caller: &Caller,
+    field: &str,
+    password: Zeroizing<String>,
+) -> Result<(), ApiError> {
+    if password.is_empty() || password.len() > MAX_PASSWORD {
+        let detail = format!("{field} must have 1 to {MAX_PASSWORD} bytes");
+        return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
+    }
+    if context.store.user_by_name(caller.user_name()).await?.is_some_and(|user| !user.is_local()) {
+        return Err(ApiError::conflict(
+            "you sign in through the identity provider and have no password here",
+        ));
+    }
+    // Whoever found an open console must not learn the password by trying, so this counts like a login.
+    let verified = verify(context, client, caller.user_name(), password).await;
+    verified.map(drop).map_err(|error| error.or_wrong_password(field))
 }
 
 fn cookie(context: &Context, client: Client, value: &str, lifetime: Duration) -> HeaderMap {
@@ -166,13 +214,7 @@ pub(super) async fn change_password(
     let (session, name) = (caller.session()?, caller.user_name());
     let PasswordChange { current, new } = change;
     let (current, new) = (Zeroizing::new(current), Zeroizing::new(new));
-    if current.is_empty() || current.len() > MAX_PASSWORD {
-        let detail = format!("current must have 1 to {MAX_PASSWORD} bytes");
-        return Err(ApiError::unprocessable(Some("current".to_owned()), detail));
-    }
-    // Whoever found an open console must not learn the password by trying, so this counts like a login.
-    let verified = verify(&context, client, name, current).await;
-    verified.map_err(|error| error.or_wrong_password("current"))?;
+    verify_own(&context, client, &caller, "current", current).await?;
     let change = UserChange {
         password_hash: Some(hashed(&context, "new", new).await?),
         keep_session: Some(session.hash),

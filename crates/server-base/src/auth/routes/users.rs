@@ -98,6 +98,12 @@ pub(super) async fn change(
     }
     let role = wanted.map(|wanted| role("role", &wanted)).transpose()?;
     if let Some(before) = context.store.user_by_name(&name).await? {
+        if !before.is_local() && (role.is_some() || scope.is_some() || password.is_some()) {
+            return Err(ApiError::conflict(
+                "this user signs in through the identity provider and has no password; change the user's groups \
+                 there, or their roles with muster sso map",
+            ));
+        }
         check_role(role.unwrap_or(before.role), scope.as_ref().unwrap_or(&before.scope).as_ref())?;
     }
     let (shown, password_hash) = match password {

@@ -1,0 +1,109 @@
+//! An identity provider whose answers a test can falsify.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::{Json, Router};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rcgen::{KeyPair, SigningKey};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+
+pub(super) struct Provider {
+    pub(super) issuer: String,
+    key: KeyPair,
+    pub(super) script: Mutex<Script>,
+}
+
+/// Hangs up while the provider is down. The port stays taken, so that no other test gets its requests.
+struct Door(TcpListener, Arc<Provider>);
+
+impl axum::serve::Listener for Door {
+    type Io = TcpStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
+        loop {
+            let connection = self.0.accept().await.unwrap();
+            if !self.1.script.lock().unwrap().is_down {
+                return connection;
+            }
+        }
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Script {
+    /// Replace the claims of a valid token.
+    pub(super) claims: Value,
+    /// Signs instead of the published key.
+    pub(super) forger: Option<KeyPair>,
+    /// The token endpoint's error.
+    pub(super) error: Option<&'static str>,
+    pub(super) is_down: bool,
+    /// Each refresh token works once.
+    refreshes: u32,
+}
+
+pub(super) fn key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap()
+}
+
+pub(super) fn now() -> i64 {
+    server_base::clock::now().0 / 1000
+}
+
+impl Provider {
+    pub(super) async fn start() -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        let provider = Arc::new(Self { issuer, key: key(), script: Mutex::default() });
+        let router = Router::new().fallback(answer).with_state(provider.clone());
+        tokio::spawn(axum::serve(Door(listener, provider.clone()), router).into_future());
+        provider
+    }
+
+    pub(super) fn set(&self, claim: &str, value: Value) {
+        self.script.lock().unwrap().claims[claim] = value;
+    }
+
+    /// A token for the audience `muster`, with these claims replaced.
+    pub(super) fn token(&self, changes: &Value, forger: Option<&KeyPair>) -> String {
+        let mut claims =
+            json!({"iss": self.issuer, "aud": "muster", "sub": "1", "iat": now(), "exp": now() + 600});
+        claims.as_object_mut().unwrap().extend(changes.as_object().cloned().unwrap_or_default());
+        let parts = [json!({"alg": "EdDSA", "kid": "k"}), claims];
+        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signature = forger.unwrap_or(&self.key).sign(signed.as_bytes()).unwrap();
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+async fn answer(State(provider): State<Arc<Provider>>, uri: Uri, form: String) -> (StatusCode, Json<Value>) {
+    let (issuer, mut script) = (&provider.issuer, provider.script.lock().unwrap());
+    let is_spent = form.contains("refresh_token=") && !form.ends_with(&format!("=r{}", script.refreshes));
+    let body = match (uri.path(), script.error.or(is_spent.then_some("invalid_grant"))) {
+        ("/keys", _) => {
+            let x = URL_SAFE_NO_PAD.encode(provider.key.public_key_raw());
+            json!({"keys": [{"kty": "future"}, {"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": x}]})
+        }
+        ("/token", Some(error)) => return (StatusCode::BAD_REQUEST, Json(json!({ "error": error }))),
+        ("/token", None) => {
+            script.refreshes += 1;
+            let id_token = provider.token(&script.claims, script.forger.as_ref());
+            json!({"access_token": "a", "id_token": id_token, "refresh_token": format!("r{}", script.refreshes)})
+        }
+        _ => json!({
+            "issuer": issuer, "jwks_uri": format!("{issuer}/keys"),
+            "authorization_endpoint": format!("{issuer}/authorize"), "token_endpoint": format!("{issuer}/token"),
+        }),
+    };
+    (StatusCode::OK, Json(body))
+}

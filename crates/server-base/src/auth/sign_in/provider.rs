@@ -1,0 +1,140 @@
+//! The server as an OAuth client of the identity provider: the token endpoint, and what its answer says of a user.
+
+use reqwest::{Method, StatusCode};
+use serde::Deserialize;
+use serde_json::Value;
+use store::accounts::sign_in::{CLIENT_SECRET, Provider};
+use url::form_urlencoded::{Serializer, byte_serialize};
+
+use super::issuer::{self, Issuers, KEYS_KEPT};
+use super::{OidcError, jwt, quoted};
+use crate::Context;
+use crate::http::problem::ApiError;
+
+/// The name under which refresh tokens are sealed.
+pub(super) const REFRESH_TOKEN: &str = "sso/refresh-token";
+
+/// The configured provider with its secret.
+pub(super) struct OidcClient<'i> {
+    pub(super) provider: Provider,
+    secret: Option<String>,
+    issuers: &'i Issuers,
+}
+
+/// The token endpoint's answer.
+#[derive(Deserialize)]
+pub(super) struct Tokens {
+    access_token: String,
+    id_token: Option<String>,
+    pub(super) refresh_token: Option<String>,
+}
+
+/// What ties an answer to its request.
+pub(super) enum Expect<'e> {
+    /// A sign-in with this nonce.
+    Nonce(&'e str),
+    /// A refresh for this subject.
+    Subject(&'e str),
+}
+
+/// A user as the provider describes them.
+pub(super) struct Person {
+    pub(super) subject: String,
+    /// The user name, or else the mail address. Only for display.
+    pub(super) name: String,
+    /// `None` if the provider sent no such claim.
+    pub(super) groups: Option<Vec<String>>,
+}
+
+impl<'i> OidcClient<'i> {
+    pub(super) async fn load(context: &Context, issuers: &'i Issuers) -> Result<Option<Self>, ApiError> {
+        let Some(provider) = context.store.sso_provider().await? else { return Ok(None) };
+        let sealed = context.store.secret(CLIENT_SECRET).await?;
+        let secret = sealed.map(|it| context.sealer.open(CLIENT_SECRET, &it)).transpose();
+        let secret = secret.map_err(|error| ApiError::internal(&error))?;
+        Ok(Some(Self {
+            provider,
+            secret: secret.map(|it| String::from_utf8_lossy(&it).into_owned()),
+            issuers,
+        }))
+    }
+
+    /// Trades an authorization code or a refresh token.
+    pub(super) async fn tokens(&self, grant: &[(&str, &str)]) -> Result<Tokens, OidcError> {
+        let issuer = self.issuers.get(&self.provider.issuer, KEYS_KEPT).await?;
+        let url = issuer.metadata.token_endpoint.as_deref().unwrap_or_default();
+        let methods = issuer.metadata.token_endpoint_auth_methods_supported.as_ref();
+        let takes_basic = methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
+        let (id, mut form) = (self.provider.client_id.as_str(), grant.to_vec());
+        let mut request = issuer::request(Method::POST, url)?;
+        match self.secret.as_deref() {
+            Some(secret) if takes_basic => {
+                // RFC 6749, 2.3.1.
+                let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+                request = request.basic_auth(encoded(id), Some(encoded(secret)));
+            }
+            Some(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
+            None => form.push(("client_id", id)),
+        }
+        let body = Serializer::new(String::new()).extend_pairs(form).finish();
+        let request = request.header("content-type", "application/x-www-form-urlencoded").body(body);
+        let (status, body) = issuer::send(url, request).await?;
+        let error = body["error"].as_str().unwrap_or_default();
+        let said =
+            quoted(format!("{error} {}", body["error_description"].as_str().unwrap_or_default()).trim());
+        match (status, error) {
+            (StatusCode::OK, "") => serde_json::from_value(body)
+                .map_err(|_| OidcError::Unavailable(format!("{url} answered without an access token"))),
+            (_, "invalid_grant") => Err(OidcError::Revoked(format!("the provider refused the user: {said}"))),
+            (_, "invalid_client" | "unauthorized_client") => Err(OidcError::Unavailable(format!(
+                "the provider refused this server: {said}; check the client ID and secret"
+            ))),
+            (_, "") => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}"))),
+            _ => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}: {said}"))),
+        }
+    }
+
+    /// Verifies the ID token, and asks the UserInfo endpoint if it lacks the groups.
+    pub(super) async fn person(&self, tokens: &Tokens, expect: Expect<'_>) -> Result<Person, OidcError> {
+        let Provider { issuer, client_id, groups_claim, .. } = &self.provider;
+        let fail = |detail: &str| Err(OidcError::Invalid(detail.to_owned()));
+        let claims = match (&tokens.id_token, &expect) {
+            (Some(token), _) => self.issuers.verify(issuer, client_id, token).await?,
+            (None, Expect::Subject(subject)) => serde_json::json!({ "sub": subject }),
+            (None, Expect::Nonce(_)) => return fail("the provider sent no ID token"),
+        };
+        if claims.get("azp").is_some_and(|party| party != client_id) {
+            return fail("the token was issued to another client in its audience");
+        }
+        match expect {
+            Expect::Nonce(nonce) if claims["nonce"] != nonce => {
+                return fail("the token's nonce belongs to another sign-in; start again");
+            }
+            Expect::Subject(subject) if claims["sub"] != subject => {
+                return fail("the refreshed token is for another subject");
+            }
+            _ => {}
+        }
+        let mut info = Value::Null;
+        if groups(&claims, groups_claim).is_none()
+            && let Some(url) = &self.issuers.get(issuer, KEYS_KEPT).await?.metadata.userinfo_endpoint
+        {
+            info = issuer::fetch(url, Some(&tokens.access_token)).await?;
+            if info["sub"] != claims["sub"] {
+                return fail("the provider's user information is for another subject");
+            }
+        }
+        let text = |name: &str| claims[name].as_str().or(info[name].as_str()).map(str::to_owned);
+        Ok(Person {
+            subject: text("sub").unwrap_or_default(),
+            name: text("preferred_username").or_else(|| text("email")).unwrap_or_default(),
+            groups: groups(&claims, groups_claim).or_else(|| groups(&info, groups_claim)),
+        })
+    }
+}
+
+/// The claim of this name, or else the one at this dotted path.
+fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
+    let nested = || name.split('.').try_fold(claims, |value, key| value.get(key));
+    claims.get(name).or_else(nested).map(jwt::texts)
+}

@@ -1,0 +1,77 @@
+//! Asks the provider about each signed-in user at intervals, by using the user's refresh token. Access does not depend
+//! on this task running: without a confirmation it lapses by itself.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use store::AuditEntry;
+use store::accounts::sign_in::{Check, Identity};
+
+use super::OidcError;
+use super::issuer::Issuers;
+use super::provider::{Expect, OidcClient, REFRESH_TOKEN};
+use crate::http::problem::ApiError;
+use crate::{Context, clock};
+
+const AT_ONCE: usize = 8;
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// Runs on the leader until the server stops.
+pub(crate) async fn run(context: Context) {
+    let (issuers, mut changed) = (Issuers::default(), context.less_access.subscribe());
+    loop {
+        let pause = check_due(&context, &issuers).await.unwrap_or_else(|error| {
+            tracing::warn!("cannot check users with the identity provider: {}", error.detail());
+            LONGEST_PAUSE
+        });
+        // Changed settings are announced as a change of access.
+        let _ = tokio::time::timeout(pause, changed.changed()).await;
+    }
+}
+
+/// Returns when to look again.
+async fn check_due(context: &Context, issuers: &Issuers) -> Result<Duration, ApiError> {
+    let Some(oidc) = OidcClient::load(context, issuers).await? else { return Ok(LONGEST_PAUSE) };
+    let (now, every) = (clock::now(), oidc.provider.check_every);
+    let pause = (every / 10).min(LONGEST_PAUSE);
+    let due = context.store.sso_identities_due(now.before(every - pause), now).await?;
+    let checks: Vec<_> = due.iter().map(|identity| check(context, &oidc, identity)).collect();
+    let results: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
+    let failed: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+    if let Some(first) = failed.first() {
+        tracing::warn!(
+            users = failed.len(),
+            "cannot check users with the identity provider: {}",
+            first.detail()
+        );
+    }
+    Ok(pause)
+}
+
+async fn check(context: &Context, oidc: &OidcClient<'_>, identity: &Identity) -> Result<(), ApiError> {
+    let entry = AuditEntry::of_system(clock::now(), "user.change", "user");
+    let token = context.sealer.open_own(REFRESH_TOKEN, identity.refresh_token.clone().unwrap_or_default());
+    let token = String::from_utf8_lossy(&token.map_err(|error| ApiError::internal(&error))?).into_owned();
+    let person = match oidc.tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await {
+        Ok(tokens) => {
+            // Stored first: the old token is spent, even if the rest of the check fails.
+            if let Some(next) = tokens.refresh_token.as_ref().filter(|next| **next != token) {
+                let sealed = context.sealer.seal(REFRESH_TOKEN, next.as_bytes());
+                let sealed = sealed.map_err(|error| ApiError::internal(&error))?.ciphertext;
+                context.store.sso_checked(identity, Check::Rotated(sealed), entry.clone()).await?;
+            }
+            oidc.person(&tokens, Expect::Subject(&identity.subject)).await
+        }
+        Err(error) => Err(error),
+    };
+    let (found, result) = match person {
+        Ok(person) => (Check::Confirmed(person.groups.unwrap_or_default()), Ok(())),
+        Err(OidcError::Revoked(reason)) => (Check::Refused(reason), Ok(())),
+        Err(error) => (Check::Failed(error.to_string()), Err(error.into())),
+    };
+    if context.store.sso_checked(identity, found, entry).await? {
+        tracing::info!(user = %identity.name, "the identity provider changed the access of {}", identity.name);
+        context.access_was_taken();
+    }
+    result
+}

@@ -1,0 +1,41 @@
+//! The HTTP client for the server's own requests. It follows no redirects.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Built per request, so that a CA added to the system takes effect without a restart.
+pub(crate) fn client(tls: bool) -> reqwest::Result<reqwest::Client> {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let builder = reqwest::Client::builder()
+        .dns_resolver(Resolver)
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(TIMEOUT);
+    // Plain HTTP must work on a machine without CA certificates.
+    if tls { builder } else { builder.tls_certs_only([]) }.build()
+}
+
+/// The root cause, without the URL.
+pub(crate) fn describe(error: reqwest::Error) -> String {
+    if error.is_timeout() {
+        return format!("no response within {} s", TIMEOUT.as_secs());
+    }
+    let error = error.without_url();
+    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
+}
+
+/// DNS resolution without libc.
+struct Resolver;
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let found = outbound::dns::addresses(name.as_str()).await?;
+            Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
+        })
+    }
+}
