@@ -1,9 +1,49 @@
 // People, programs and what they did: users, tokens, the own password, the activity, roles.
 import assert from 'node:assert/strict';
-import { signInTo } from './chromium.mjs';
-import { look, rejected, summary } from './steps.mjs';
+import { signIn, signInTo } from './chromium.mjs';
+import { confirm, follow, look, open, press, rejected, summary, uidOf } from './steps.mjs';
+
+/** Any refused request fails the case, so each page must ask only for what a scope allows. */
+async function scopedUser(page, server) {
+  await signInTo(page, server, '/settings');
+  await press(page, 'Scope of operator');
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Limit to a scope').check();
+  for (const [label, value] of Object.entries({ Projects: 'shop', Configurations: 'gateway, node', 'Hosts with labels': 'zone=a\nzone=b', 'Agents with labels': 'env=prod' })) await dialog.getByLabel(label).fill(value);
+  await look(page, 'a scope');
+  await confirm(page, 'Save scope');
+  await page.getByText('projects shop; hosts zone=a or zone=b; agents env=prod; configurations gateway or node').waitFor();
+  await press(page, 'Sign out');
+  await page.getByLabel('Username').waitFor();
+
+  await signIn(page, { url: server.url, user: 'operator', password: server.accounts.operator.password });
+  await page.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
+  assert.doesNotMatch(await page.getByRole('main').innerText(), /edge-7|meter|Could not/);
+  const settled = async () => {
+    await page.getByRole('heading', { level: 1 }).waitFor();
+    await page.locator('hgroup > p, main .panel').first().waitFor();
+    assert.equal(await page.getByText(/^Could not|Outside your scope/).count(), 0, page.url());
+  };
+  const hrefs = (name) => page.getByRole('navigation', { name, exact: true }).getByRole('link').evaluateAll((links) => links.map((link) => link.pathname));
+  const visit = (path) => open(page, '/blank').then(() => open(page, path)).then(settled);
+  for (const section of await hrefs('Pages')) {
+    await visit(section);
+    for (const tab of (await hrefs('Section pages')).slice(1)) await visit(tab);
+  }
+  for (const path of ['/projects/shop', '/services/shop/web', '/hosts/eu-1', '/configs/gateway', `/agents/${uidOf(3)}`]) await visit(path);
+  await open(page, '/packages');
+  await page.getByRole('heading', { name: 'Outside your scope' }).waitFor();
+
+  await follow(page, 'Settings');
+  await page.getByLabel('Label', { exact: true }).fill('ci');
+  await page.getByLabel('Limit to a scope').check();
+  await page.getByLabel('Projects').fill('shop');
+  await press(page, 'Create token');
+  await page.getByRole('cell', { name: 'viewer projects shop', exact: true }).waitFor();
+}
 
 export const accessCases = [
+  ['a user gets a scope, and every page that is offered works within it', scopedUser],
   ['a user is added, changed and deleted, and the last admin stays', async (page, server) => {
     await signInTo(page, server, '/settings');
     await summary(page, 'Signed in as admin (admin)');

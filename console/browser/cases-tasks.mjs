@@ -179,7 +179,7 @@ async function oneVariable(page, server) {
   await summary(page, 'Deployment 2 of shop is done: 1 service changed.');
   assert.match(JSON.stringify(host.state.replicas.find(({ service }) => service === 'web')), /LOG_LEVEL\W+debug/);
 
-  await follow(page, 'shop');
+  await follow(panel(page, 'Details'), 'shop');
   await press(page, 'Redeploy');
   await summary(page, 'Project shop is up to date');
   assert.match(await editorText(page), /image: postgres:\$\{PG\}/);

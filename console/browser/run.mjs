@@ -7,6 +7,7 @@ import { Sandbox } from '../sandbox/sandbox.mjs';
 import { BINARY } from '../sandbox/server.mjs';
 import { accessCases } from './cases-access.mjs';
 import { agentCases } from './cases-agents.mjs';
+import { alertCases } from './cases-alerts.mjs';
 import { assignmentCases } from './cases-assignments.mjs';
 import { availabilityCases } from './cases-availability.mjs';
 import { configCases } from './cases-configs.mjs';
@@ -25,6 +26,8 @@ import { realPeopleCases } from './cases-real-people.mjs';
 import { realCases } from './cases-real.mjs';
 import { rolloutCases } from './cases-rollouts.mjs';
 import { serviceCases } from './cases-services.mjs';
+import { signInCases } from './cases-sign-in.mjs';
+import { sourceCases } from './cases-sources.mjs';
 import { taskCases } from './cases-tasks.mjs';
 import { trustCases } from './cases-trust.mjs';
 import { webhookCases } from './cases-webhooks.mjs';
@@ -36,8 +39,8 @@ import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, taskCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, offerCases, trustCases, domainCases, meshCases,
-  configCases, agentCases, accessCases, hostCases, consoleCases, navigationCases, webhookCases,
+  lookCases, alertCases, taskCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, offerCases, trustCases, domainCases, meshCases,
+  configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');

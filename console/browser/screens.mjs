@@ -223,6 +223,7 @@ export const SCREENS = [
     for (const n of [91, 9]) await rowOf(page, n).waitFor();
   }, { whole: true }],
   ['domains', async (page, { sandbox }) => (await addDomains(sandbox), await open(page, '/domains'), await page.getByText('DNS points to').waitFor()), { whole: true }],
+  ['sources', async (page) => (await open(page, '/sources'), await page.getByText('No sources yet').waitFor())],
   ['mesh', async (page) => (await open(page, '/mesh'), await heading(page, 'Links from')), { whole: true }],
   ['work-builds', work('/builds', 'blog/api')],
   ['work-build', work('/tasks/BUILD', 'RUN go build')],
@@ -238,9 +239,12 @@ export const SCREENS = [
     await open(page, '/configs/edge');
     await page.getByText('12.4K spans/s').waitFor();
   }],
+  ['alerts', async (page) => (await open(page, '/alerts'), await heading(page, 'Silences'))],
+  ['alert-rules', async (page) => (await open(page, '/alerts/rules'), await page.getByText('Host offline').waitFor())],
   ['activity', async (page) => (await open(page, '/activity?q=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings/tokens'), await page.getByText('dashboards').waitFor()), { whole: true }],
   ['settings-users', async (page) => (await open(page, '/settings'), await page.getByLabel('Role of viewer').waitFor())],
+  ['settings-sign-in', async (page) => (await open(page, '/settings/sign-in'), await heading(page, 'How users sign in'))],
   ['settings-server', async (page) => (await open(page, '/settings/server'), await heading(page, 'Cluster'))],
   ['connect', async (page) => {
     await open(page, '/connect');

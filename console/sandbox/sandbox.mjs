@@ -137,7 +137,9 @@ export class Sandbox {
     }
   }
 
-  async restart() {
+  /** `flags` are added to those that the server had. */
+  async restart(flags = []) {
+    this.#flags = [...this.#flags, ...flags];
     await this.#stopServer();
     await this.#startServer();
   }

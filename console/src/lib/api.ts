@@ -75,8 +75,12 @@ export class Api {
     return this.#keep(await this.#call<Session>('GET', '/session', undefined, false));
   }
 
-  async signIn(username: string, password: string): Promise<Session> {
-    return this.#keep(await this.#call<Session>('POST', '/session', { username, password }, false));
+  async signIn(username: string, password: string, code?: string): Promise<Session> {
+    return this.#keep(await this.#call<Session>('POST', code ? '/sign-in/totp' : '/session', { username, password, code }, false));
+  }
+
+  signInMethods(): Promise<Schema['SignInMethods']> {
+    return this.#call('GET', '/sign-in', undefined, false);
   }
 
   async signOut(): Promise<void> {

@@ -7,7 +7,7 @@ import { concerns, type Sources } from './attention';
 
 const overview = { agents: { silent: 0 }, config: { failed: 0, drifted: 0 }, failures: [] } as unknown as Overview;
 const quiet = {
-  assignments: [assignment({ state: 'done', kind: 'config' })], agents: { items: [], total: 0 }, approvals: { pending: 0 }, hosts: [host()], services: [], deployments: [], domains: [], jobs: [], volumes: [],
+  assignments: [assignment({ state: 'done', kind: 'config' })], agents: { items: [], total: 0 }, approvals: { pending: 0 }, hosts: [host()], services: [], deployments: [], domains: [], jobs: [], volumes: [], alerts: [],
 } as unknown as Sources;
 const listed = (sources: Partial<Sources>) => concerns(overview, { ...quiet, ...sources }).map(({ tone, title }) => `${tone}: ${title}`);
 
@@ -29,4 +29,11 @@ test('a rolled back deployment is listed until its project is deployed again', (
   const services = [{ project: 'shop', state: 'healthy' }] as Sources['services'];
   expect(listed({ services, deployments: deployments('rolled back', 'done') })).toEqual(['bad: The last deployment of shop was rolled back']);
   expect(listed({ services, deployments: deployments('done', 'rolled back') })).toEqual([]);
+});
+
+test('a firing alert is listed unless it is silenced or its subject is listed already', () => {
+  const gone = { rule: 'agents_gone', state: 'firing', severity: 'warning', summary: '3 agents are gone', inhibited_by: null };
+  const alerts = [gone, { ...gone, state: 'pending' }, { ...gone, silenced_until: '2027-01-01T00:00:00Z' }, { ...gone, rule: 'disk_filling', host: 'full' }] as Sources['alerts'];
+  const hosts = [host({ name: 'full', problems: ['only 0.5 GiB is free'], disk_free_bytes: 1 })];
+  expect(listed({ alerts, hosts })).toEqual(['bad: Host full has 1 problem', 'warn: 3 agents are gone']);
 });

@@ -1,4 +1,5 @@
 // The overview's "Needs attention" list: everything that a person should look at, from both products, the worst first.
+import { alertHref, type Alert } from './alerts';
 import { api, type AgentPage, type Assignment, type Overview } from './api';
 import { assignments } from './assignments';
 import { isCritical, problemsOf } from './host-words';
@@ -25,6 +26,7 @@ export interface Concern {
 
 /** A source that could not be read is null. */
 export interface Sources {
+  alerts: Alert[] | null;
   assignments: Assignment[] | null;
   agents: AgentPage | null;
   approvals: Pick<TrustStatus, 'pending'> | null;
@@ -54,10 +56,10 @@ export async function readFleet(): Promise<Pick<Sources, 'assignments' | 'agents
 }
 
 export async function readHosting(): Promise<Omit<Sources, 'assignments' | 'agents' | 'approvals'>> {
-  const [hosts, services, deployments, domains, jobs, volumes] = await Promise.all([
-    list<Host>('/hosts'), list<Service>('/services'), list<Deployment>('/deployments?limit=200'), list<Domain>('/domains'), list<Job>('/jobs'), list<Volume>('/volumes'),
+  const [hosts, services, deployments, domains, jobs, volumes, alerts] = await Promise.all([
+    list<Host>('/hosts'), list<Service>('/services'), list<Deployment>('/deployments?limit=200'), list<Domain>('/domains'), list<Job>('/jobs'), list<Volume>('/volumes'), list<Alert>('/alerts'),
   ]);
-  return { hosts, services, deployments, domains, jobs, volumes };
+  return { hosts, services, deployments, domains, jobs, volumes, alerts };
 }
 
 function ofRollout(one: Assignment): Concern[] {
@@ -112,11 +114,20 @@ function ofHosting({ hosts: all, services: running, deployments, domains, jobs, 
   ];
 }
 
+/** Firing alerts, except those about something that is listed already. */
+function ofAlerts(all: Alert[], listed: Concern[]): Concern[] {
+  return all
+    .filter((one) => one.state === 'firing' && !one.clear_since && !one.silenced_until && one.inhibited_by === null && !['agents_unhealthy', 'job_failed'].includes(one.rule))
+    .map((one): Concern => ({ tone: one.severity === 'critical' ? 'bad' : 'warn', title: one.summary, href: alertHref(one), at: one.started_at }))
+    .filter(({ href }) => !listed.some((other) => other.href === href));
+}
+
 export function concerns(overview: Overview, sources: Sources): Concern[] {
   const unread = Object.entries(sources).filter(([, value]) => value === null).map(([name]) => name);
   const all: Concern[] = [
     ...(unread.length > 0 ? [{ tone: 'warn', title: `Could not check ${unread.join(', ')}`, href: '/settings/server' } as const] : []),
     ...(sources.assignments ?? []).flatMap(ofRollout), ...ofAgents(overview, sources.agents, sources.approvals?.pending ?? 0), ...ofHosting(sources),
   ];
+  all.push(...ofAlerts(sources.alerts ?? [], all));
   return [...all.filter(({ tone }) => tone === 'bad'), ...all.filter(({ tone }) => tone === 'warn')];
 }

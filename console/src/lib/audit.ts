@@ -15,6 +15,7 @@ export const audit = {
 
 const PAGES: Record<string, string> = {
   user: '/settings', 'api-token': '/settings/tokens', token: '/settings/tokens', webhook: '/settings/webhooks', registry: '/settings/registries', 'config-secret': '/secrets', 'ingress-certificate': '/domains',
+  'alert-channel': '/alerts/channels', 'alert-rule': '/alerts/rules', silence: '/alerts', source: '/sources', 'sso-group': '/settings/sign-in', 'ci-rule': '/settings/tokens',
 };
 
 /** The page of the console for the object of an entry; null when it has none. */
@@ -66,7 +67,11 @@ const DONE: Record<string, string> = {
   'agent-binary.upload': 'uploaded', 'host-upgrade.start': 'started', 'host-upgrade.cancel': 'cancelled', 'host-upgrade.end': 'finished',
   'service.exec': 'ran a command in', 'service.port-forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
   'approval-rule.create': 'created', 'approval-rule.delete': 'deleted', 'client-ca.create': 'created', 'client-ca.retire': 'retired', 'database.rewind': 'detected lost changes in', 'registry.grant': 'changed the grants of',
+  'alert-channel.create': 'created', 'alert-channel.set': 'changed', 'alert-channel.delete': 'deleted', 'alert-channel.test': 'tested', 'alert-rule.set': 'changed', 'silence.create': 'created', 'silence.delete': 'ended',
+  'sso-provider.set': 'set', 'sso-provider.delete': 'removed', 'sso-group.set': 'mapped', 'sso-group.delete': 'removed', 'password-login.set': 'changed', 'ci-rule.create': 'created', 'ci-rule.delete': 'deleted',
+  'user.enable-totp': 'set up a second factor for', 'user.disable-totp': 'removed the second factor of',
   'domain-rules.change': 'changed the access rules of', 'domain-rules.remove': 'removed the access rules of', 'dns-provider.set': 'set', 'dns-provider.remove': 'removed',
+  'source.set': 'set', 'source.remove': 'removed', 'source.sync': 'synced', 'source.request-sync': 'requested a sync of', 'source.approve': 'approved a commit of',
   'project.export': 'read the source of', 'project.set-variables': 'changed the variables of', 'service.restart': 'restarted', 'service.stop': 'stopped', 'service.start': 'started',
 };
 
@@ -92,7 +97,8 @@ const OBJECTS: Record<string, string> = {
 const KINDS: Record<string, string> = {
   'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
   config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
-  'approval-rule': 'approval rule', 'client-ca': 'client CA', 'dns-provider': 'DNS provider',
+  'alert-channel': 'alert channel', 'alert-rule': 'alert rule', 'approval-rule': 'approval rule', 'client-ca': 'client CA', 'ci-rule': 'CI rule', 'dns-provider': 'DNS provider',
+  'sso-provider': 'identity provider', 'sso-group': 'group', 'password-login': 'password login',
 };
 
 /** "configuration web", "assignment 7". */

@@ -1,5 +1,5 @@
 // The sidebar's sections and the tabs of each. The command palette lists the same pages.
-import { Boxes, FileCode, History, LayoutDashboard, Package, RadioTower, Rocket, Server, Settings, type IconNode } from 'lucide';
+import { Bell, Boxes, FileCode, History, LayoutDashboard, Package, RadioTower, Rocket, Server, Settings, type IconNode } from 'lucide';
 import { projectHref, routeOf, type Route } from './router.svelte';
 import { session } from './session.svelte';
 
@@ -23,6 +23,7 @@ const PROJECT_LISTS = { '/deployments': 'Deployments', '/domains': 'Domains', '/
 
 export const SECTIONS: NavSection[] = [
   { label: 'Overview', icon: LayoutDashboard, group: '', tabs: { '/': 'Overview' }, details: [] },
+  { label: 'Alerts', icon: Bell, group: '', tabs: { '/alerts': 'Active', '/alerts/history': 'History', '/alerts/rules': 'Rules', '/alerts/channels': 'Channels' }, details: [] },
   { label: 'Agents', icon: RadioTower, group: 'Fleet', tabs: { '/agents': 'All agents', '/connect': 'Connect', '/certificates': 'Certificates' }, details: ['agent'] },
   {
     label: 'Configurations', icon: FileCode, group: 'Fleet', tabs: { '/configs': 'All configurations', '/secrets': 'Secrets', '/connections': 'Connection settings' },
@@ -30,17 +31,17 @@ export const SECTIONS: NavSection[] = [
   },
   { label: 'Assignments', icon: Rocket, group: 'Fleet', tabs: { '/assignments': 'Assignments' }, details: ['assignment', 'new-assignment'] },
   { label: 'Packages', icon: Package, group: 'Fleet', tabs: { '/packages': 'Packages' }, details: ['package'] },
-  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...PROJECT_LISTS }, details: ['service', 'project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
+  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...PROJECT_LISTS, '/sources': 'Git sources' }, details: ['service', 'project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
   { label: 'Hosts', icon: Server, group: 'Hosting', tabs: { '/hosts': 'All hosts', '/mesh': 'Mesh', '/upgrades': 'Upgrades' }, details: ['host', 'add-host'] },
   { label: 'Activity', icon: History, group: 'Administration', tabs: { '/activity': 'Activity' }, details: [] },
   {
     label: 'Settings', icon: Settings, group: 'Administration', details: [],
-    tabs: { '/settings': 'Users', '/settings/tokens': 'Tokens', '/settings/registries': 'Registries', '/settings/webhooks': 'Webhooks', '/settings/server': 'Server', '/settings/account': 'Account' },
+    tabs: { '/settings': 'Users', '/settings/sign-in': 'Sign-in', '/settings/tokens': 'Tokens', '/settings/registries': 'Registries', '/settings/webhooks': 'Webhooks', '/settings/server': 'Server', '/settings/account': 'Account' },
   },
 ];
 
 /** Pages about the whole installation, whose API refuses a user with a scope. */
-const UNSCOPED = /^\/(packages|connections|mesh|upgrades|hosts\/add$|settings($|\/(?!tokens|account)))/;
+const UNSCOPED = /^\/(packages|connections|mesh|upgrades|sources|hosts\/add$|alerts\/channels|settings($|\/(?!tokens|account)))/;
 export const isOutOfScope = (path: string): boolean => session.scope !== null && UNSCOPED.test(path);
 
 /** The addresses and names of the tabs that the user can open. */

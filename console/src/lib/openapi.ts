@@ -321,6 +321,148 @@ export interface components {
             /** @description The `cursor` of the next page. */
             next_cursor: string | null;
         };
+        /** @description Something that is or was wrong. */
+        Alert: {
+            /** @description Since when its condition has been absent. It resolves if that lasts. */
+            clear_since: string | null;
+            /**
+             * Format: int64
+             * @description How many agents it stands for; otherwise 1.
+             */
+            count: number;
+            /** @description When it fired. */
+            fired_at: string | null;
+            /** @description The host that it belongs to. */
+            host: string | null;
+            /**
+             * Format: int64
+             * @description Its number.
+             */
+            id: number;
+            /**
+             * Format: int64
+             * @description The number of the host alert that explains it and is sent in its place.
+             */
+            inhibited_by: number | null;
+            /** @description The project that it belongs to. */
+            project: string | null;
+            /** @description When it resolved. */
+            resolved_at: string | null;
+            /** @description Its rule. */
+            rule: components["schemas"]["AlertRuleName"];
+            /** @description The rule's severity. */
+            severity: components["schemas"]["AlertSeverity"];
+            /** @description The end of the silences that match it. */
+            silenced_until: string | null;
+            /** @description When its condition began. */
+            started_at: string;
+            /** @description `pending`, `firing` or `resolved`. */
+            state: components["schemas"]["AlertState"];
+            /** @description What is affected: `project/service`, a host, a domain, or the labels that its agents share. */
+            subject: string;
+            /** @description One sentence for people. */
+            summary: string;
+        };
+        /** @description Where alerts are sent. Its credentials are never shown. */
+        AlertChannel: {
+            /** @description When. */
+            created_at: string;
+            /** @description Who created it. */
+            created_by: string;
+            /** @description Scheme, host and port of its URL, and the recipients of mail. */
+            destination: string;
+            /** @description Its kind. */
+            kind: components["schemas"]["AlertChannelKind"];
+            last_delivery: components["schemas"]["WebhookDelivery"] | null;
+            /** @description The lowest severity that it receives. */
+            min_severity: components["schemas"]["AlertSeverity"];
+            /** @description Its name. */
+            name: string;
+            /**
+             * Format: int64
+             * @description The messages that wait for delivery.
+             */
+            pending: number;
+            scope: components["schemas"]["Scope"] | null;
+        };
+        /** @description Body of `PATCH /alert-channels/{name}`. Each field that is given is replaced as a whole. */
+        AlertChannelChange: {
+            /** @default null */
+            destination?: components["schemas"]["ChannelDestination"] | null;
+            /** @default null */
+            route?: components["schemas"]["AlertRoute"] | null;
+        };
+        /** @enum {string} */
+        AlertChannelKind: "mail" | "slack" | "teams" | "discord" | "ntfy" | "pagerduty" | "webhook";
+        /** @description A list of channels. */
+        AlertChannelList: {
+            /** @description Sorted by name. */
+            items: components["schemas"]["AlertChannel"][];
+        };
+        /** @description A list of alerts. */
+        AlertList: {
+            /** @description The alerts. */
+            items: components["schemas"]["Alert"][];
+        };
+        /** @description Which alerts a channel receives. */
+        AlertRoute: {
+            /** @default null */
+            min_severity?: components["schemas"]["AlertSeverity"] | null;
+            /** @default null */
+            scope?: components["schemas"]["Scope"] | null;
+        };
+        /** @description A built-in rule and its settings. */
+        AlertRule: {
+            /**
+             * Format: int64
+             * @description How long a condition must last for its alert to fire.
+             */
+            delay_seconds: number;
+            /** @description What it detects. */
+            description: string;
+            /** @description Whether it raises alerts. */
+            enabled: boolean;
+            /** @description Its name. */
+            name: components["schemas"]["AlertRuleName"];
+            /**
+             * Format: int64
+             * @description How long a condition must be absent for its alert to resolve.
+             */
+            resolve_after_seconds: number;
+            /** @description The severity of its alerts. */
+            severity: components["schemas"]["AlertSeverity"];
+        };
+        /** @description Body of `PATCH /alert-rules/{name}`. Omitted fields keep their values. */
+        AlertRuleChange: {
+            /**
+             * Format: int64
+             * @description At most 30 days.
+             * @default null
+             */
+            delay_seconds?: number | null;
+            /**
+             * @description Whether it raises alerts.
+             * @default null
+             */
+            enabled?: boolean | null;
+            /**
+             * Format: int64
+             * @description At most 30 days.
+             * @default null
+             */
+            resolve_after_seconds?: number | null;
+        };
+        /** @description Every rule. */
+        AlertRuleList: {
+            /** @description The rules. */
+            items: components["schemas"]["AlertRule"][];
+        };
+        /** @enum {string} */
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering";
+        /** @enum {string} */
+        AlertSeverity: "warning" | "critical";
+        /** @enum {string} */
+        AlertState: "pending" | "firing" | "resolved";
         /** @description An API token, without its secret. */
         ApiToken: {
             /** @description RFC 3339. */
@@ -353,6 +495,11 @@ export interface components {
             origin: components["schemas"]["TrustOrigin"];
             /** @description Matches the attributes that the agent reports. Empty: every agent. */
             selector: string;
+        };
+        /** @description Body of `POST /sources/{name}/approve`. */
+        ApproveCommit: {
+            /** @description The full ID of the commit that waits. */
+            commit: string;
         };
         /** @enum {string} */
         Area: "receiver" | "processor" | "exporter" | "connector" | "extension" | "pipeline" | "service" | "other";
@@ -800,6 +947,40 @@ export interface components {
                 [key: string]: string | null;
             };
         };
+        /** @description The address and credentials of a channel. */
+        ChannelDestination: {
+            /**
+             * @description CA certificates in PEM to verify a mail server with, instead of the system's.
+             * @default null
+             */
+            ca_pem?: string | null;
+            /**
+             * @description The sender of mail.
+             * @default null
+             */
+            from?: string | null;
+            /**
+             * @description That user's password, an ntfy access token, or PagerDuty's integration key.
+             * @default null
+             */
+            secret?: string | null;
+            /**
+             * @description The recipients of mail.
+             * @default []
+             */
+            to?: string[];
+            /**
+             * @description For mail: `smtp://HOST[:587]` (STARTTLS), `smtps://HOST[:465]` or `smtp+insecure://HOST[:25]`. For ntfy: the
+             *     topic's URL. For PagerDuty: empty, or another region's endpoint. Otherwise the webhook's URL.
+             * @default
+             */
+            url?: string;
+            /**
+             * @description The user of a mail or ntfy server.
+             * @default null
+             */
+            username?: string | null;
+        };
         /** @description Response of `POST /configs/check`. */
         Check: {
             outcome?: components["schemas"]["SaveOutcome"] | null;
@@ -828,6 +1009,45 @@ export interface components {
             stages: number[];
             /** @description The strategy that the rollout would have, with every field. */
             strategy: components["schemas"]["RolloutStrategy"];
+        };
+        /** @description Body of `POST /sign-in/ci`. */
+        CiLogin: {
+            /** @description The rule's name. */
+            rule: string;
+            /** @description The job's OIDC token. */
+            token: string;
+        };
+        /** @description Which CI jobs get an API token. Body of `POST /sign-in/ci-rules`. */
+        CiRule: {
+            /** @description The audience that a job's token must have. Default: the server's public URL. */
+            audience?: string | null;
+            /** @description Claims that must all match; `*` matches any text. At least one must identify the repository or its owner. */
+            claims: {
+                [key: string]: string;
+            };
+            /** @description The user who created the rule and owns its tokens. Ignored in requests. */
+            created_by?: string;
+            /** @description The CI system's issuer URL, such as `https://token.actions.githubusercontent.com`. */
+            issuer: string;
+            /** @description The lifetime of issued tokens, at most `12h`. Default: `1h`. */
+            lifetime?: string | null;
+            /** @description The name that jobs ask for. */
+            name: string;
+            /** @description The role of issued tokens. */
+            role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
+        };
+        /** @description Response of `GET /sign-in/ci-rules`. */
+        CiRuleList: {
+            /** @description The rules, by name. */
+            items: components["schemas"]["CiRule"][];
+        };
+        /** @description Response of `POST /sign-in/ci`. */
+        CiToken: {
+            /** @description When it expires, RFC 3339. */
+            expires_at: string;
+            /** @description The API token. */
+            token: string;
         };
         /** @description A CA that signs agents' certificates. */
         ClientAuthority: {
@@ -2453,6 +2673,17 @@ export interface components {
              */
             timeout_seconds?: number | null;
         };
+        /** @description Body of `POST /alert-channels`. */
+        NewAlertChannel: {
+            /** @description Its address and credentials. */
+            destination: components["schemas"]["ChannelDestination"];
+            /** @description Its kind. */
+            kind: components["schemas"]["AlertChannelKind"];
+            /** @description Up to 63 letters, digits, `-` and `_`. */
+            name: string;
+            /** @description Which alerts it receives; omitted: all. */
+            route?: components["schemas"]["AlertRoute"];
+        };
         /** @description Body of `POST /api-tokens`. */
         NewApiToken: {
             /** @description Lifetime, such as `90s`, `15m`, `12h` or `90d`. Omitted or `null`: no expiry. */
@@ -2669,6 +2900,21 @@ export interface components {
             /** @description Revision message. */
             message?: string | null;
         };
+        /** @description Body of `POST /alert-silences`. Without filters, it matches every alert in the caller's scope. */
+        NewSilence: {
+            /** @description Why. */
+            comment?: string;
+            /**
+             * Format: int64
+             * @description How long it lasts, at most 366 days.
+             */
+            duration_seconds: number;
+            /** @description Only alerts of this project. */
+            project?: string | null;
+            rule?: components["schemas"]["AlertRuleName"] | null;
+            /** @description Only alerts with this subject. */
+            subject?: string | null;
+        };
         /** @description Body of `POST /tokens`, with what the token gives to its agents. */
         NewToken: {
             /**
@@ -2831,6 +3077,11 @@ export interface components {
             current: string;
             /** @description The new password: at least 12 characters, at most 1,024 bytes. */
             new: string;
+        };
+        /** @description Body of `PUT /sign-in/password`. */
+        PasswordLogin: {
+            /** @description Whether local users can log in with a password. */
+            enabled: boolean;
         };
         /** @description Why a rollout is paused. */
         Pause: {
@@ -3197,6 +3448,11 @@ export interface components {
         Reason: {
             /** @description The reason to record. */
             reason?: string | null;
+        };
+        /** @description Response of `POST /session/totp/confirm`. */
+        RecoveryCodes: {
+            /** @description Each replaces the authenticator for one login. Shown only once. */
+            recovery_codes: string[];
         };
         /** @description Deploys a project's stored source instead of uploaded files, with its uploads, built images and host access. */
         Redeploy: {
@@ -3697,6 +3953,20 @@ export interface components {
         };
         /** @enum {string} */
         SaveOutcome: "created" | "changed" | "unchanged";
+        /** @description A channel that was created or changed. */
+        SavedAlertChannel: {
+            /** @description The channel. */
+            item: components["schemas"]["AlertChannel"];
+            /** @description For a new destination of the kind `webhook`: the signing secret, which is shown only once. */
+            secret: string | null;
+        };
+        /** @description Response of `PUT /sources/{name}`. */
+        SavedSource: {
+            /** @description The secret of the push hook, if it is new. It is not shown again. */
+            secret: string | null;
+            /** @description The source. */
+            source: components["schemas"]["Source"];
+        };
         /** @description Body of `POST /services/{project}/{service}/scale`. */
         Scale: {
             /**
@@ -3893,10 +4163,231 @@ export interface components {
             /** @description The content (at most 512 KiB), base64-encoded. */
             content: string;
         };
+        /** @description Body of `PUT /sources/{name}`. Omitted credentials are kept unless the URL changes; empty ones are removed. */
+        SetSource: {
+            /** @description Replace the secret of the push hook. */
+            new_hook_secret?: boolean;
+            /** @description The settings, which replace the previous ones. */
+            settings: components["schemas"]["SourceSettings"];
+            /** @description A private SSH key without a passphrase. */
+            ssh_key?: string | null;
+            /** @description An access token or password for HTTPS. */
+            token?: string | null;
+        };
         /** @enum {string} */
         SettableHostMode: "normal" | "cordoned";
         /** @enum {string} */
         Severity: "error" | "warning";
+        /** @description Response of `GET /sign-in`. */
+        SignInMethods: {
+            /** @description Whether local users can log in with a password. */
+            password: boolean;
+            sso: components["schemas"]["SsoMethod"] | null;
+        };
+        /** @description Response of `GET /sign-in/settings`. */
+        SignInSettings: {
+            /** @description The groups that give access, by name. */
+            groups: components["schemas"]["SsoGroup"][];
+            /** @description Whether local users can log in with a password. */
+            password_login: boolean;
+            provider: components["schemas"]["SsoProvider"] | null;
+            /** @description The redirect URI to register at the provider. */
+            redirect_uri: string;
+            /** @description How each user signs in, by name. */
+            users: components["schemas"]["SignInUser"][];
+        };
+        /** @description How a user signs in. */
+        SignInUser: {
+            /** @description The user's name. */
+            name: string;
+            sso: components["schemas"]["SsoIdentity"] | null;
+            /** @description Whether the user has a second factor. */
+            totp: boolean;
+        };
+        /** @description Holds back the notifications of the alerts that match all of its filters. */
+        Silence: {
+            /** @description Why. */
+            comment: string;
+            /** @description When it began. */
+            created_at: string;
+            /** @description Its author. */
+            created_by: string;
+            /**
+             * Format: int64
+             * @description Its number.
+             */
+            id: number;
+            /** @description Only alerts of this project. */
+            project: string | null;
+            rule: components["schemas"]["AlertRuleName"] | null;
+            scope: components["schemas"]["Scope"] | null;
+            /** @description Only alerts with this subject. */
+            subject: string | null;
+            /** @description When it ends. */
+            until: string;
+        };
+        /** @description The silences that have not ended. */
+        SilenceList: {
+            /** @description Oldest first. */
+            items: components["schemas"]["Silence"][];
+        };
+        /** @description A Git source and the state of its latest commit. */
+        Source: {
+            /** @description The assignments that the commit describes. */
+            assignments: string[];
+            /** @description When the repository last answered since this server started, RFC 3339. */
+            checked_at: string | null;
+            /** @description The commit that `state` is about. */
+            commit: string | null;
+            /** @description The deployment that the commit started. */
+            deployment: string | null;
+            /** @description Where the Git server should send push events. */
+            hook_url: string;
+            /** @description Its name. */
+            name: string;
+            /** @description Why it failed, or what needs approval. Empty for viewers. */
+            reasons: string[];
+            /** @description Its settings. */
+            settings: components["schemas"]["SourceSettings"];
+            /**
+             * @description `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
+             *     (by someone else's deployment or rollout).
+             */
+            state: string;
+            /** @description The first line of its message. */
+            subject: string | null;
+            /** @description The last commit that was deployed completely. */
+            synced_commit: string | null;
+            /** @description Warnings about the commit. Empty for viewers. */
+            warnings: string[];
+        };
+        /** @description Response of `GET /sources`. */
+        SourceList: {
+            /** @description Sorted by name. */
+            items: components["schemas"]["Source"][];
+        };
+        /** @description Where a source's files are and what they hold. */
+        SourceSettings: {
+            /**
+             * @description The branch. Default: `main`.
+             * @default main
+             */
+            branch?: string;
+            /**
+             * @description The CA certificates to trust for HTTPS instead of the system's, in PEM.
+             * @default null
+             */
+            ca?: string | null;
+            /**
+             * @description Compose files, relative to `path`. Default: those that `muster deploy` finds.
+             * @default []
+             */
+            files?: string[];
+            /**
+             * @description `project` (default) for a Compose project, or `configs` for the configurations that `muster.yaml` lists.
+             * @default project
+             */
+            kind?: string;
+            /**
+             * @description The SSH host keys to accept, as lines of a `known_hosts` file. Required for SSH.
+             * @default null
+             */
+            known_hosts?: string | null;
+            /**
+             * @description The directory in the repository. Default: its root.
+             * @default
+             */
+            path?: string;
+            /**
+             * Format: int32
+             * @description How often to look for a new commit, 5 to 86400; 0 relies on the push hook. Default: 60.
+             * @default 60
+             */
+            poll_seconds?: number;
+            /**
+             * @description Compose profiles to enable.
+             * @default []
+             */
+            profiles?: string[];
+            /**
+             * @description The project to deploy. Default: the source's name.
+             * @default null
+             */
+            project?: string | null;
+            /**
+             * @description `https://HOST/PATH`, `ssh://USER@HOST/PATH` or `USER@HOST:PATH`. Plain HTTP works on loopback only.
+             * @default
+             */
+            url?: string;
+            /**
+             * @description The user name that goes with the token. Default: `git`.
+             * @default null
+             */
+            username?: string | null;
+        };
+        /** @description Body of `POST /sign-in/sso/token`. */
+        SsoCode: {
+            /** @description The code that the browser received. */
+            code: string;
+            /** @description The text whose SHA-256 was the `challenge` of the sign-in. */
+            verifier: string;
+        };
+        /** @description What the members of a group may do. Body of `PUT /sign-in/groups`. */
+        SsoGroup: {
+            /** @description The name in the groups claim. */
+            name: string;
+            /** @description The role. */
+            role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
+        };
+        /** @description A user of the provider. */
+        SsoIdentity: {
+            /** @description When access ends without another confirmation, RFC 3339; `null` if it has ended. */
+            access_until: string | null;
+            /** @description When the provider last confirmed the user, RFC 3339. */
+            confirmed_at: string;
+            /** @description Why access has ended or cannot be confirmed. */
+            error: string | null;
+            /** @description The groups at the last confirmation. */
+            groups: string[];
+            /** @description The provider. */
+            issuer: string;
+            /** @description The provider's ID of the user. */
+            subject: string;
+        };
+        /** @description Where single sign-on starts. */
+        SsoMethod: {
+            /** @description The provider's name, for the button. */
+            label: string;
+            /** @description The URL to navigate to. Add `?next=PATH` to return to a page of the console. */
+            url: string;
+        };
+        /** @description The OpenID Connect provider. Body of `PUT /sign-in/provider`. */
+        SsoProvider: {
+            /** @description How often users are checked with the provider. Default: `5m`. */
+            check_every?: string | null;
+            /** @description The client ID. */
+            client_id: string;
+            /** @description The claim that lists a user's groups; dots select a nested claim. Default: `groups`. */
+            groups_claim?: string | null;
+            /** @description The issuer URL, exactly as in the provider's tokens. */
+            issuer: string;
+            /** @description The name on the sign-in button. Default: the issuer's host. */
+            label?: string | null;
+            /** @description OAuth scopes. Default: those of `openid profile email groups offline_access` that the provider supports. */
+            oauth_scopes?: string[];
+            /** @description How long access lasts after the provider last confirmed it. Default: `1h`. */
+            outage_limit?: string | null;
+            /** @description Additional parameters of the authorization request, such as `prompt`. */
+            parameters?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The client secret; never returned. If omitted, it is kept while the issuer and client ID stay the same. Empty
+             *     for a public client.
+             */
+            secret?: string | null;
+        };
         /** @enum {string} */
         StageApproval: "none" | "first" | "every";
         /** @enum {string} */
@@ -4127,6 +4618,46 @@ export interface components {
         TokenRotationList: {
             /** @description All rotations, newest first. */
             items: components["schemas"]["TokenRotation"][];
+        };
+        /** @description Body of `POST /session/totp/confirm` and `POST /session/totp/disable`. */
+        TotpCode: {
+            /** @description The current code. To disable, a recovery code also works. */
+            code: string;
+        };
+        /** @description Body of `POST /sign-in/totp`. */
+        TotpLogin: {
+            /** @description The current code or a recovery code. */
+            code: string;
+            /** @description The user's password. */
+            password: string;
+            /** @description The user's name. */
+            username: string;
+            /** @description Whether to return a bearer token instead of setting the cookie. */
+            want_token?: boolean;
+        };
+        /** @description Body of `POST /session/totp`. */
+        TotpRequest: {
+            /** @description The user's password. */
+            password: string;
+        };
+        /** @description Response of `POST /session/totp`. */
+        TotpSecret: {
+            /** @description The same as an `otpauth://` URI, for a QR code. */
+            otpauth_uri: string;
+            /** @description The key for an authenticator app, in Base32. */
+            secret: string;
+        };
+        /** @description Response of `GET /session/totp`. */
+        TotpStatus: {
+            /** @description Whether logins require a code. */
+            enabled: boolean;
+            /** @description Whether the user is local. Users of the provider have neither a password nor a second factor here. */
+            local: boolean;
+            /**
+             * Format: int32
+             * @description Unused recovery codes.
+             */
+            recovery_codes_left: number;
         };
         /** @enum {string} */
         Transport: "websocket" | "http";

@@ -4,8 +4,8 @@ export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'secrets' | 'connect' | 'missing' }
   | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
   | { page: 'packages' | 'connections' | 'certificates' | 'domains' | 'mesh' }
-  | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' }
-  | { page: 'settings'; tab?: string }
+  | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' | 'sources' }
+  | { page: 'settings' | 'alerts'; tab?: string }
   | { page: 'agent'; uid: string }
   | { page: 'config' | 'edit' | 'package'; name: string }
   | { page: 'connection'; name: string; number?: number }
@@ -54,6 +54,7 @@ const PLAIN: Record<string, Route> = {
   logs: { page: 'logs' },
   deploy: { page: 'deploy' },
   deployments: { page: 'deployments' },
+  alerts: { page: 'alerts' },
   activity: { page: 'activity' },
   settings: { page: 'settings' },
   secrets: { page: 'secrets' },
@@ -66,6 +67,7 @@ const PLAIN: Record<string, Route> = {
   jobs: { page: 'jobs' },
   images: { page: 'images' },
   volumes: { page: 'volumes' },
+  sources: { page: 'sources' },
   upgrades: { page: 'upgrades' },
   connect: { page: 'connect' },
 };
@@ -82,7 +84,8 @@ export function routeOf(path: string): Route {
   if (first === 'services' && third && fourth === undefined) return { page: 'service', project: second, service: third };
   if (first === 'services' && third && fourth === 'terminal') return { page: 'terminal', project: second, service: third };
   if (third !== undefined) return { page: 'missing' };
-  if (first === 'settings' && ['tokens', 'registries', 'webhooks', 'server', 'account'].includes(second)) return { page: 'settings', tab: second };
+  if (first === 'settings' && ['sign-in', 'tokens', 'registries', 'webhooks', 'server', 'account'].includes(second)) return { page: 'settings', tab: second };
+  if (first === 'alerts' && ['history', 'rules', 'channels'].includes(second)) return { page: 'alerts', tab: second };
   if (first === 'hosts') return second === 'add' ? { page: 'add-host' } : { page: 'host', host: second };
   if (first === 'packages') return { page: 'package', name: second };
   if (first === 'connections') return { page: 'connection', name: second };

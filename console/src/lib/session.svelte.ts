@@ -11,6 +11,8 @@ class SessionState {
   user = $state<Session['user'] | null>(null);
   /** Where the user's role applies; null is everywhere. */
   scope = $state.raw<Schema['Scope'] | null>(null);
+  /** Null until the server has answered. */
+  methods = $state.raw<Schema['SignInMethods'] | null>(null);
   /** Why the sign-in page is shown to somebody who was in. */
   note = $state('');
 
@@ -34,8 +36,8 @@ class SessionState {
     }
   }
 
-  async signIn(username: string, password: string): Promise<void> {
-    await this.#in(await api.signIn(username, password));
+  async signIn(username: string, password: string, code?: string): Promise<void> {
+    await this.#in(await api.signIn(username, password, code));
   }
 
   async signOut(): Promise<void> {
@@ -56,6 +58,9 @@ class SessionState {
     this.user = null;
     this.note = note;
     this.phase = 'out';
+    // Without an answer, the password form is shown.
+    this.methods = null;
+    api.signInMethods().then((methods) => (this.methods = methods), () => {});
   }
 }
 

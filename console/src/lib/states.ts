@@ -136,6 +136,12 @@ const MESH: Record<Schema['MeshHostState' | 'MeshLinkState'], Mark> = {
   unsupported: { word: 'unsupported', shape: 'barred', tone: 'warn', means: 'the host agent is too old for the mesh' },
 };
 
+const ALERT: Record<Schema['AlertState'], Mark> = {
+  pending: { word: 'pending', shape: 'half', tone: 'warn', means: "fires if its condition outlasts the rule's delay" },
+  firing: { word: 'firing', shape: 'cross', tone: 'bad', means: "its condition has outlasted the rule's delay" },
+  resolved: { word: 'resolved', shape: 'check', tone: 'ok', means: 'its condition has ended' },
+};
+
 type Look = Omit<Mark, 'word'>;
 const WAITING: Look = { shape: 'ring', tone: 'idle', means: 'waiting to start' };
 const BUSY: Look = { shape: 'arrow', tone: 'info', means: 'in progress' };
@@ -157,7 +163,7 @@ const TASK = Object.fromEntries(Object.entries(PROGRESS).map(([state, look]) => 
 
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST, task: TASK,
+  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST, task: TASK, alert: ALERT,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);

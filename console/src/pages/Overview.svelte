@@ -35,7 +35,7 @@
   const ofHosting = new Watched(readHosting, { gapMs: 2000 });
   untrack(() => fleet.refresh());
   $effect(() => ofFleet.follow('agents', 'assignments'));
-  $effect(() => ofHosting.follow('hosts', 'projects'));
+  $effect(() => ofHosting.follow('hosts', 'projects', 'alerts'));
   $effect(() => {
     if (!session.scope && seen?.agents.total === 0 && ofHosting.value?.hosts?.length === 0) checklist.begin();
   });

@@ -1,13 +1,15 @@
 <!-- People, agents and programs: users, enrolment tokens, API tokens, registries, the cluster, the own password. What a role may not do says which role may. -->
 <script lang="ts">
+  import AccountSecurity from '../components/AccountSecurity.svelte';
   import ApiTokens from '../components/ApiTokens.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import CiRules from '../components/CiRules.svelte';
   import EnrolTokens from '../components/EnrolTokens.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import PasswordForm from '../components/PasswordForm.svelte';
   import RegistryList from '../components/RegistryList.svelte';
   import Section from '../components/Section.svelte';
   import ServerStatus from '../components/ServerStatus.svelte';
+  import SignInSettings from '../components/SignInSettings.svelte';
   import UserList from '../components/UserList.svelte';
   import Webhooks from '../components/Webhooks.svelte';
   import { ROLE_WORDS, ROLES } from '../lib/access';
@@ -30,10 +32,12 @@
     {#if tab === 'tokens'}
       <Section title="Enrolment tokens"><EnrolTokens /></Section>
       <Section title="API tokens"><ApiTokens /></Section>
+      {#if !session.whyNot('admin')}<Section title="CI trust rules"><CiRules /></Section>{/if}
     {:else if tab === 'registries'}<Section title="Registry credentials"><RegistryList /></Section>
     {:else if tab === 'webhooks'}<Section title="Webhooks">{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<Webhooks />{/if}</Section>
     {:else if tab === 'server'}<ServerStatus />
-    {:else if tab === 'account'}<Section title="Change password"><PasswordForm /></Section>
+    {:else if tab === 'account'}<AccountSecurity />
+    {:else if tab === 'sign-in'}{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<SignInSettings />{/if}
     {:else}
       <Section title="Users">
         {#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')} Ask an admin to add or change users.</p>{:else}<UserList />{/if}

@@ -1,15 +1,21 @@
-<!-- Signing in: name and password, and what to do when they are lost. -->
+<!-- Signing in: single sign-on, or a password and any second factor, and what to do when they are lost. -->
 <script lang="ts">
   import BrandMark from '../components/BrandMark.svelte';
   import CopyButton from '../components/CopyButton.svelte';
   import Notice from '../components/Notice.svelte';
   import { ApiError } from '../lib/api';
+  import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
 
   let username = $state('');
   let password = $state('');
+  /** Null until the server asks for a second factor. */
+  let code = $state<string | null>(null);
   let busy = $state(false);
   let error = $state<ApiError | null>(null);
+  const sso = $derived(session.methods?.sso);
+  const passwords = $derived(session.methods?.password ?? true);
+  const isAbout = (cause: ApiError, problem: string): boolean => cause.said.type === `urn:muster:problem:${problem}`;
   const RESET = 'muster admin reset-login --data-dir DIRECTORY';
 
   async function submit(event: SubmitEvent): Promise<void> {
@@ -17,15 +23,18 @@
     busy = true;
     error = null;
     try {
-      await session.signIn(username, password);
+      await session.signIn(username, password, code?.trim());
     } catch (cause) {
       error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
-      password = '';
+      if (isAbout(error, 'totp-required')) [code, error] = ['', null];
+      else if (isAbout(error, 'wrong-code')) code = '';
+      else [password, code] = ['', null];
     }
     busy = false;
   }
 
   function advice(cause: ApiError): string {
+    if (isAbout(cause, 'wrong-code')) return "Incorrect code. Wait for the next one, and check your device's clock.";
     if (cause.status === 401 || cause.status === 403) return 'Incorrect username or password.';
     if (cause.status === 429) return `Too many attempts. Wait ${cause.retryAfter ?? 60} s and try again.`;
     if (cause.status === 0) return 'Server unreachable. Check that it is running.';
@@ -40,17 +49,25 @@
   <p class="muted">Sign in to see your agents and hosts.</p>
   {#if session.note}<Notice title={session.note} />{/if}
   {#if error}<Notice tone="bad" title={advice(error)} raw={error.status === 401 ? null : error.message} />{/if}
-  <form onsubmit={submit}>
-    <label for="username">Username</label>
-    <!-- svelte-ignore a11y_autofocus -->
-    <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus bind:value={username} />
-    <label for="password">Password</label>
-    <input class="field" id="password" type="password" autocomplete="current-password" required bind:value={password} />
-    <button type="submit" class="button primary" disabled={busy}>{busy ? 'Signing in' : 'Sign in'}</button>
-  </form>
+  {#if sso}<a class="button primary" href="{sso.url}?{new URLSearchParams({ next: router.path + router.search })}">Sign in with {sso.label}</a>{/if}
+  {#if passwords}
+    <form onsubmit={submit}>
+      <label for="username">Username</label>
+      <!-- svelte-ignore a11y_autofocus -->
+      <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus bind:value={username} />
+      <label for="password">Password</label>
+      <input class="field" id="password" type="password" autocomplete="current-password" required bind:value={password} />
+      {#if code !== null}
+        <label for="code">Authentication code</label>
+        <input class="field" id="code" autocomplete="one-time-code" autocapitalize="none" required aria-describedby="code-help" bind:value={code} {@attach (input) => input.focus()} />
+        <p class="muted small" id="code-help">From your authenticator app, or a recovery code.</p>
+      {/if}
+      <button type="submit" class="button" class:primary={!sso} disabled={busy}>{busy ? 'Signing in' : 'Sign in'}</button>
+    </form>
+  {/if}
   <section>
-    <h2>First sign-in or lost password?</h2>
-    <p class="muted">The server prints the admin password once, on first start. To reset it, run this on the server with its data directory:</p>
+    <h2>{passwords ? 'First sign-in or lost password?' : 'Locked out?'}</h2>
+    <p class="muted">{passwords ? 'The server prints the admin password once, on first start. To reset it' : 'To sign in with a password again'}, run this on the server with its data directory:</p>
     <p class="command"><code>{RESET}</code><CopyButton text={RESET} what="command" /></p>
   </section>
 </main>
@@ -61,7 +78,7 @@
   form { display: grid; gap: var(--u1); }
   label { font-size: var(--size); margin-top: var(--u2); }
   .field { height: 36px; }
-  .primary { height: 36px; margin-top: var(--u4); }
+  .button { height: 36px; margin-top: var(--u4); }
   section { border-top: 1px solid var(--line); margin-top: var(--u3); padding-top: var(--u4); font-size: var(--size); display: grid; gap: var(--u2); }
   .command { display: flex; align-items: center; justify-content: space-between; padding: var(--u1) var(--u2); background: var(--bg-sunk); border: 1px solid var(--line); border-radius: var(--radius); }
 </style>

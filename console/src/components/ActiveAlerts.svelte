@@ -1,0 +1,71 @@
+<!-- What is wrong now, and the silences that hold back its notifications. -->
+<script lang="ts">
+  import { alerts, ruleWords, type Alert, type Silence } from '../lib/alerts';
+  import { asApiError, type ApiError } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
+  import { scopeWords } from '../lib/scopes';
+  import { session } from '../lib/session.svelte';
+  import { count, oneLine } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+  import ActButton from './ActButton.svelte';
+  import Age from './Age.svelte';
+  import AlertTable from './AlertTable.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import Fault from './Fault.svelte';
+  import PageTitle from './PageTitle.svelte';
+  import Section from './Section.svelte';
+  import Table from './Table.svelte';
+
+  const DURATIONS = { '1 hour': 3600, '4 hours': 14_400, '1 day': 86_400, '1 week': 604_800 };
+  const COLUMNS = [{ id: 'covers', head: 'Covers', least: 180 }, { id: 'until', head: 'Ends', least: 90, fold: 1 }, { id: 'by', head: 'Created by', least: 100, fold: 2 }, { id: 'buttons', head: 'Actions', least: 70 }];
+  const watched = new Watched(() => Promise.all([alerts.list(), alerts.silences()]));
+  $effect(() => watched.follow('alerts'));
+  const why = $derived(session.whyNot('operator'));
+  let form = $state<Schema['NewSilence'] | null>(null);
+  let error = $state.raw<ApiError | null>(null);
+
+  function summary(all: Alert[]): string {
+    const firing = all.filter(({ state }) => state === 'firing').length;
+    return all.length === 0 ? 'No active alerts.' : `${count(firing, 'alert')} firing${all.length > firing ? `, ${all.length - firing} pending` : ''}.`;
+  }
+  const covers = ({ rule, project, subject }: Partial<Pick<Silence, 'rule' | 'project' | 'subject'>>): string =>
+    [rule ? ruleWords(rule) : 'All alerts', subject && `of ${subject}`, project && `in project ${project}`].filter(Boolean).join(' ');
+  const begin = (alert?: Alert): void => void (form = { rule: alert?.rule, subject: alert?.subject, project: '', duration_seconds: 3600, comment: '' });
+
+  async function end({ id }: Silence): Promise<void> {
+    error = await alerts.endSilence(id).then(() => null, asApiError);
+    watched.soon();
+  }
+</script>
+
+{#snippet cell(id: string, silence: Silence)}
+  {#if id === 'covers'}<bdi>{oneLine(covers(silence) + (silence.scope ? `, within ${scopeWords(silence.scope)}` : ''), 300)}</bdi><bdi class="detail">{oneLine(silence.comment, 300)}</bdi>
+  {:else if id === 'until'}<Age time={silence.until} />
+  {:else if id === 'by'}{oneLine(silence.created_by, 60)}
+  {:else if !why}<button type="button" class="button plain" aria-label="End the silence of {oneLine(covers(silence))}" onclick={() => end(silence)}>End</button>{/if}
+{/snippet}
+
+<PageTitle title="Alerts" summary={watched.value && summary(watched.value[0])} />
+<Fault what="Could not load alerts" error={watched.error} />
+{#if watched.value}
+  {@const [active, silences] = watched.value}
+  <AlertTable alerts={active} none="An alert appears here when a rule's condition is met. To be notified, add a channel." onsilence={why ? undefined : begin} />
+  <Section title="Silences">
+    <Fault what="Could not end the silence" {error} />
+    {#if silences.length > 0}<Table caption="Active silences" columns={COLUMNS} rows={silences} key={(silence) => silence.id} {cell} />
+    {:else}<p class="muted small">None. A silence holds back notifications, for example during maintenance.</p>{/if}
+    <div class="fields"><ActButton {why} onclick={() => begin()}>Add silence</ActButton></div>
+  </Section>
+{/if}
+
+{#if form}
+  {@const silence = { ...form, project: form.project?.trim() || null }}
+  <ConfirmDialog title="Silence alerts" action="Silence" act={() => alerts.silence(silence).then(() => watched.now())} onclose={() => (form = null)}>
+    <div class="form">
+      {#if !form.rule}<label>Project <input class="field" bind:value={form.project} placeholder="any" autocapitalize="none" /></label>{/if}
+      <label>Duration <select class="field" bind:value={form.duration_seconds}>{#each Object.entries(DURATIONS) as [name, seconds] (name)}<option value={seconds}>{name}</option>{/each}</select></label>
+      <label>Comment <input class="field" bind:value={form.comment} autocomplete="off" /></label>
+    </div>
+    <p><bdi>{oneLine(covers(silence), 300)}</bdi>: no notifications are sent until the silence ends.</p>
+  </ConfirmDialog>
+{/if}

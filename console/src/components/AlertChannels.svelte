@@ -1,0 +1,64 @@
+<!-- Where alerts are sent, with the outcome of the last delivery and a test button. -->
+<script lang="ts">
+  import { alerts, type AlertChannel } from '../lib/alerts';
+  import { asApiError, type ApiError } from '../lib/api';
+  import { scopeWords } from '../lib/scopes';
+  import { count, oneLine } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+  import Age from './Age.svelte';
+  import AlertChannelDialog, { CHANNEL_KINDS } from './AlertChannelDialog.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+  import Fault from './Fault.svelte';
+  import PageTitle from './PageTitle.svelte';
+  import Secret from './Secret.svelte';
+  import StatusMark from './StatusMark.svelte';
+  import Table from './Table.svelte';
+
+  const COLUMNS = [
+    { id: 'name', head: 'Channel', least: 140 }, { id: 'route', head: 'Receives', least: 140, fold: 2 }, { id: 'last', head: 'Last delivery', least: 160 },
+    { id: 'buttons', head: 'Actions', least: 190, fold: 3, label: '' },
+  ];
+  const watched = new Watched(alerts.channels, { repeatMs: 10_000 });
+  $effect(() => watched.follow());
+  let editing = $state.raw<{ channel: AlertChannel | null } | null>(null);
+  let removing = $state<string | null>(null);
+  let secret = $state<string | null>(null);
+  let testing = $state(false);
+  let error = $state.raw<ApiError | null>(null);
+
+  async function test(name: string): Promise<void> {
+    testing = true;
+    error = await alerts.testChannel(name).then(() => null, asApiError);
+    await watched.now();
+    testing = false;
+  }
+</script>
+
+{#snippet cell(id: string, channel: AlertChannel)}
+  {@const { name, last_delivery: last } = channel}
+  {#if id === 'name'}{name}<span class="detail">{CHANNEL_KINDS[channel.kind]}, {oneLine(channel.destination, 200)}</span>
+  {:else if id === 'route'}{channel.min_severity === 'critical' ? 'critical alerts' : 'all alerts'}{#if channel.scope}<bdi class="detail">of {oneLine(scopeWords(channel.scope), 300)}</bdi>{/if}
+  {:else if id === 'last'}
+    {#if last}<StatusMark kind="task" word={last.state} /> <Age time={last.created_at} />{#if last.error}<bdi class="detail">{oneLine(last.error, 400)}</bdi>{/if}{:else}<span class="muted">none yet</span>{/if}
+    {#if channel.pending > 0}<span class="detail">{count(channel.pending, 'message')} waiting</span>{/if}
+  {:else}
+    <button type="button" class="button plain" aria-label="Test {name}" disabled={testing} onclick={() => test(name)}>Test</button>
+    <button type="button" class="button plain" aria-label="Edit {name}" onclick={() => (editing = { channel })}>Edit</button>
+    <button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>
+  {/if}
+{/snippet}
+
+<PageTitle title="Alert channels" summary={watched.value && (watched.value.length === 0 ? 'No channels: nobody is notified of alerts.' : `${count(watched.value.length, 'channel')}.`)} />
+<Fault what="Could not load channels" error={watched.error} />
+<Fault what="Could not send the test" {error} />
+{#if secret}<Secret title="Signing secret" name="signing secret" text={secret} onclose={() => (secret = null)} />{/if}
+<div class="actions"><button type="button" class="button primary" onclick={() => (editing = { channel: null })}>Add channel</button></div>
+{#if watched.value?.length}<Table caption="Channels" columns={COLUMNS} rows={watched.value} key={(channel) => channel.name} {cell} />{/if}
+
+{#if editing}<AlertChannelDialog channel={editing.channel} onsaved={(made) => ((secret = made), watched.soon())} onclose={() => (editing = null)} />{/if}
+{#if removing}
+  {@const name = removing}
+  <ConfirmDialog title="Remove the channel {name}?" action="Remove channel" danger act={() => alerts.removeChannel(name).then(() => watched.now())} onclose={() => (removing = null)}>
+    <p>It receives no more alerts, and its waiting messages are dropped.</p>
+  </ConfirmDialog>
+{/if}

@@ -1,0 +1,59 @@
+<!-- Adds or edits a Git source. Empty credentials are not sent, so the server keeps them while the URL stays the same. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import type { Schema } from '../lib/openapi';
+  import { sources, type Source } from '../lib/sources';
+  import { wordsOf } from '../lib/text';
+  import ConfirmDialog from './ConfirmDialog.svelte';
+
+  const { source, onsaved, onclose }: { source: Source | null; onsaved: (saved: Schema['SavedSource']) => void; onclose: () => void } = $props();
+  const stored = untrack(() => source?.settings);
+  const form = $state({
+    url: '', branch: 'main', path: '', kind: 'project', poll_seconds: 60, ...stored,
+    name: untrack(() => source?.name ?? ''), files: stored?.files?.join(', ') ?? '', profiles: stored?.profiles?.join(', ') ?? '', token: '', ssh_key: '', new_hook_secret: false,
+  });
+  const ssh = $derived(/^(ssh:|[^/:]+@)/.test(form.url));
+  const kept = $derived(form.url === stored?.url ? 'unchanged' : '');
+
+  async function save(): Promise<void> {
+    const { name, token, ssh_key, new_hook_secret, project, files, profiles, username, ca, known_hosts, ...rest } = form;
+    const ofKind = form.kind === 'project' && { project: project || null, files: wordsOf(files), profiles: wordsOf(profiles) };
+    const settings = { ...rest, ...ofKind, ...(ssh ? { known_hosts } : { username: username || null, ca: ca || null }) };
+    onsaved(await sources.set(name.trim(), { settings, new_hook_secret, ...(ssh ? { ssh_key: ssh_key || null } : { token: token || null }) }));
+  }
+</script>
+
+<ConfirmDialog title={source ? `Edit ${source.name}` : 'Add a Git source'} action="Save and sync" act={save} {onclose}>
+  <div class="form">
+    {#if !source}<label>Name <input class="field" required bind:value={form.name} autocomplete="off" autocapitalize="none" /></label>{/if}
+    <label>Repository URL <input class="field" required bind:value={form.url} placeholder="https://git.example.net/acme/shop.git" autocapitalize="none" spellcheck="false" /></label>
+    <label>Branch <input class="field" required bind:value={form.branch} autocapitalize="none" /></label>
+    <label>Directory <input class="field" bind:value={form.path} placeholder="the repository's root" autocapitalize="none" /></label>
+    <label>Contents <select class="field" bind:value={form.kind}><option value="project">A Compose project</option><option value="configs">Agent configurations (muster.yaml)</option></select></label>
+    {#if ssh}
+      <label>Private deploy key <textarea class="field mono" rows="2" bind:value={form.ssh_key} placeholder={kept} spellcheck="false"></textarea></label>
+      <label>Host keys (known_hosts) <textarea class="field mono" rows="2" required bind:value={form.known_hosts} spellcheck="false"></textarea></label>
+    {:else}<label>Access token <input class="field" type="password" bind:value={form.token} placeholder={kept || 'none for a public repository'} autocomplete="new-password" /></label>{/if}
+    <details>
+      <summary>More settings</summary>
+      <div class="form more">
+        {#if form.kind === 'project'}
+          <label>Project <input class="field" bind:value={form.project} placeholder="the source's name" autocapitalize="none" /></label>
+          <label>Compose files <input class="field" bind:value={form.files} placeholder="compose.yaml" autocapitalize="none" /></label>
+          <label>Profiles <input class="field" bind:value={form.profiles} autocapitalize="none" /></label>
+        {/if}
+        <label>Poll interval in seconds; 0 for none <input class="field" type="number" min="0" required bind:value={form.poll_seconds} /></label>
+        {#if !ssh}
+          <label>User of the token <input class="field" bind:value={form.username} placeholder="git" autocomplete="off" autocapitalize="none" /></label>
+          <label>CA certificate of a private server (PEM) <textarea class="field mono" rows="1" bind:value={form.ca} spellcheck="false"></textarea></label>
+        {/if}
+        {#if source}<label><input type="checkbox" bind:checked={form.new_hook_secret} /> Replace the secret of the push webhook</label>{/if}
+      </div>
+    </details>
+  </div>
+  <p>The tip of the branch is deployed now. Whoever can push to it can deploy.</p>
+</ConfirmDialog>
+
+<style>
+  .more { padding-top: var(--u2); }
+</style>

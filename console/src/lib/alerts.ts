@@ -1,0 +1,46 @@
+// Client for alerts, their rules, silences and channels.
+import { api } from './api';
+import type { Schema } from './openapi';
+import { hostHref, serviceHref } from './router.svelte';
+
+export type Alert = Schema['Alert'];
+export type AlertRule = Schema['AlertRule'];
+export type AlertChannel = Schema['AlertChannel'];
+export type Silence = Schema['Silence'];
+
+const items = async <T>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
+const channel = (name: string): string => `/alert-channels/${encodeURIComponent(name)}`;
+
+export const alerts = {
+  list: () => items<Alert>('/alerts'),
+  history: () => items<Alert>('/alerts/history?limit=200'),
+  rules: () => items<AlertRule>('/alert-rules'),
+  changeRule: (name: string, change: Schema['AlertRuleChange']) => api.write('PATCH', `/alert-rules/${name}`, change),
+  silences: () => items<Silence>('/alert-silences'),
+  silence: (silence: Schema['NewSilence']) => api.write('POST', '/alert-silences', silence),
+  endSilence: (id: number) => api.write('DELETE', `/alert-silences/${id}`),
+  channels: () => items<AlertChannel>('/alert-channels'),
+  addChannel: (body: Schema['NewAlertChannel']) => api.write<Schema['SavedAlertChannel']>('POST', '/alert-channels', body),
+  changeChannel: (name: string, change: Schema['AlertChannelChange']) => api.write<Schema['SavedAlertChannel']>('PATCH', channel(name), change),
+  testChannel: (name: string) => api.write<Schema['WebhookDelivery']>('POST', `${channel(name)}/test`),
+  removeChannel: (name: string) => api.write('DELETE', channel(name)),
+};
+
+/** "host_offline" is "Host offline". */
+export const ruleWords = (rule: string): string => rule.charAt(0).toUpperCase() + rule.slice(1).replaceAll('_', ' ');
+
+/** The page where an alert is handled. */
+export function alertHref({ rule, subject, project, host }: Alert): string {
+  const of = (path: string): string => (project ? `${path}?${new URLSearchParams({ project })}` : path);
+  switch (rule) {
+    case 'service_down': case 'service_degraded': return serviceHref(project ?? '', subject.slice(subject.indexOf('/') + 1));
+    case 'host_offline': case 'disk_filling': return hostHref({ name: host ?? subject });
+    case 'job_failed': return of('/jobs');
+    case 'backup_overdue': return of('/volumes');
+    case 'certificate_expiring': return '/domains';
+    case 'agents_unhealthy': return '/agents?health=unhealthy&state=connected';
+    case 'agents_gone': return '/agents?state=disconnected';
+    case 'agents_not_delivering': return '/agents';
+    case 'git_sync_failed': return '/sources';
+  }
+}

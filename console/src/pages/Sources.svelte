@@ -1,0 +1,99 @@
+<!-- Git sources: the state of each one's latest commit, and approval of a commit that waits. -->
+<script lang="ts">
+  import ActButton from '../components/ActButton.svelte';
+  import Age from '../components/Age.svelte';
+  import AsCommand from '../components/AsCommand.svelte';
+  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import CopyButton from '../components/CopyButton.svelte';
+  import Fault from '../components/Fault.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import Secret from '../components/Secret.svelte';
+  import SourceDialog from '../components/SourceDialog.svelte';
+  import StatusMark from '../components/StatusMark.svelte';
+  import Table from '../components/Table.svelte';
+  import { api, asApiError, type ApiError } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
+  import { assignmentHref, deploymentHref } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
+  import { curl, shellQuote } from '../lib/shell';
+  import { SOURCE_MARKS, sources, type Source } from '../lib/sources';
+  import { count, oneLine, visible } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
+
+  const COLUMNS = [
+    { id: 'name', head: 'Source', least: 170 }, { id: 'state', head: 'State', least: 110 }, { id: 'commit', head: 'Latest commit', least: 240, fold: 2, label: '' },
+    { id: 'buttons', head: 'Actions', least: 260, fold: 1, label: '' },
+  ];
+  // No event announces a change of a source.
+  const watched = new Watched(sources.list, { repeatMs: 2000 });
+  $effect(() => watched.follow());
+  let editing = $state.raw<{ source: Source | null } | null>(null);
+  let saved = $state.raw<Schema['SavedSource'] | null>(null);
+  let approving = $state.raw<Source | null>(null);
+  let removing = $state<string | null>(null);
+  let error = $state.raw<ApiError | null>(null);
+
+  function summary(all: Source[]): string {
+    const stuck = all.filter(({ state }) => state === 'failed' || state === 'waiting').length;
+    return all.length === 0 ? 'No sources yet' : `${count(all.length, 'source')}${stuck > 0 ? `; ${stuck} failed or waiting for approval` : ''}.`;
+  }
+
+  async function sync(name: string): Promise<void> {
+    error = await sources.sync(name).then(() => null, asApiError);
+    watched.soon();
+  }
+</script>
+
+{#snippet cell(id: string, source: Source)}
+  {@const { name, settings } = source}
+  {#if id === 'name'}{name}<bdi class="detail">{oneLine(`${settings.url}, ${settings.branch}${settings.path ? `, ${settings.path}` : ''}`, 300)}</bdi>
+  {:else if id === 'state'}<StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} />{#if source.checked_at}<span class="detail">checked <Age time={source.checked_at} /></span>{/if}
+  {:else if id === 'commit'}
+    {#if source.commit}<bdi>{oneLine(source.subject ?? '', 120)}</bdi> <code class="muted" title={source.commit}>{source.commit.slice(0, 8)}</code>{/if}
+    {#if source.deployment}<a href={deploymentHref(source.deployment)}>Deployment {source.deployment}</a>{/if}
+    {#each source.assignments as assignment (assignment)}<a class="rollout" href={assignmentHref(assignment)}>Assignment {assignment}</a>{/each}
+    {#each [...source.reasons, ...source.warnings] as line, at (at)}<bdi class="detail">{oneLine(line, 600)}</bdi>{/each}
+  {:else}
+    {#if !session.whyNot('operator')}
+      {#if source.state === 'waiting'}<button type="button" class="button plain" aria-label="Approve {name}" onclick={() => (approving = source)}>Approve</button>{/if}
+      <button type="button" class="button plain" aria-label="Sync {name}" onclick={() => sync(name)}>Sync</button>
+    {/if}
+    {#if !session.whyNot('admin')}
+      <button type="button" class="button plain" aria-label="Edit {name}" onclick={() => (editing = { source })}>Edit</button>
+      <button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>
+    {/if}
+  {/if}
+{/snippet}
+
+<svelte:head><title>Git sources · Muster</title></svelte:head>
+
+<div class="page">
+  <PageTitle title="Git sources" summary={watched.value && summary(watched.value)} />
+  <Fault what="Could not load the sources" error={watched.error} />
+  <Fault what="Could not start the sync" {error} />
+  {#if saved?.secret}
+    <Secret title="Secret of the push webhook" name="webhook secret" text={saved.secret} onclose={() => (saved = null)} />
+    <p class="small">To deploy on push, add it to the repository with the URL <code class="mono">{saved.source.hook_url}</code> <CopyButton text={saved.source.hook_url} what="webhook URL" /></p>
+  {/if}
+  <div class="actions"><ActButton look="primary" why={session.whyNot('admin')} onclick={() => (editing = { source: null })}>Add source</ActButton></div>
+  {#if watched.value}<Table caption="Sources" columns={COLUMNS} rows={watched.value} key={({ name }) => name} {cell} none="Add a repository, and each push to its branch is deployed or rolled out." />{/if}
+  <AsCommand command="muster sources list" call={curl(window.location.origin, `${api.base}/sources`)} more={[{ name: 'add', text: 'muster sources set NAME URL' }]} />
+</div>
+
+{#if editing}<SourceDialog source={editing.source} onsaved={(value) => ((saved = value), watched.soon())} onclose={() => (editing = null)} />{/if}
+{#if approving}
+  {@const { name, commit, subject, reasons } = approving}
+  <ConfirmDialog title="Deploy “{oneLine(subject ?? '', 60)}”?" action="Approve commit" danger command="muster sources approve {shellQuote(name)}" act={() => sources.approve(name, commit ?? '').finally(() => watched.soon())} onclose={() => (approving = null)}>
+    {#each reasons as reason, at (at)}<p><bdi>{visible(reason)}</bdi></p>{/each}
+  </ConfirmDialog>
+{/if}
+{#if removing}
+  {@const name = removing}
+  <ConfirmDialog title="Remove the source {name}?" action="Remove source" danger command="muster sources rm {shellQuote(name)}" act={() => sources.remove(name).then(() => watched.now())} onclose={() => (removing = null)}>
+    <p>New commits are no longer deployed. What it deployed keeps running.</p>
+  </ConfirmDialog>
+{/if}
+
+<style>
+  .rollout { margin-right: var(--u2); }
+</style>
