@@ -34,6 +34,7 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/session", Nothing, json!({ "username": "nobody", "password": "wrong" })),
         ("GET", "/session", Viewer, none.clone()),
         ("POST", "/session/password", Session, json!({ "current": "wrong", "new": "long enough, this one" })),
+        ("GET", "/session/scope", Viewer, none.clone()),
         ("GET", "/cluster", Viewer, none.clone()),
         ("GET", "/overview", Viewer, none.clone()),
         ("GET", "/events", Viewer, none.clone()),
