@@ -84,6 +84,8 @@ publish! {
     ServiceState = states::ServiceState::ALL,
     SettableHostMode = [Mode::Normal, Mode::Cordoned],
     Severity = model::document::Severity::ALL,
+    SourceKind = states::SourceKind::ALL,
+    SourceState = states::SourceState::ALL,
     StageApproval = model::assignment::strategy::Approval::ALL,
     StagePhase = states::StagePhase::ALL,
     TaskKind = model::hosting::TaskKind::ALL,

@@ -20,6 +20,7 @@ use std::time::Duration;
 use api::services::git::SourceSettings;
 use axum::Router;
 use model::UnixMillis;
+use model::alert::{Condition, Owner, Rule};
 use model::states::SourceState;
 use serde::{Deserialize, Serialize};
 use server_base::lock;
@@ -143,6 +144,8 @@ impl Sources {
     /// Starts the leader's tasks. `api` answers their calls.
     pub(crate) fn lead(&self, api: Router) {
         self.spawn(self.clone().supervise(api));
+        let this = self.clone();
+        server_base::alerts::watch(self, &[Rule::GitSyncFailed], move || this.clone().conditions());
     }
 
     /// Keeps one task running for the current version of each source.
@@ -185,6 +188,26 @@ impl Sources {
 
     fn signal(&self, source: &Stored) -> Arc<Signal> {
         lock(&self.shared.signals).entry(source.key()).or_default().clone()
+    }
+
+    /// The reasons stay out of alerts: they can quote files and logs.
+    async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
+        let condition = |Stored { row, settings, status }: Stored| {
+            let (name, commit) = (row.name, short(status.commit.as_deref().unwrap_or_default()));
+            let what = match status.state() {
+                SourceState::Failed if status.unreachable.is_some() => {
+                    "cannot read its repository".to_owned()
+                }
+                SourceState::Failed => format!("could not deploy commit {commit}"),
+                SourceState::Waiting => format!("needs approval to deploy commit {commit}"),
+                SourceState::Syncing => return Some(Condition::unknown(Rule::GitSyncFailed, name)),
+                SourceState::Deploying | SourceState::Synced | SourceState::Superseded => return None,
+            };
+            let summary = format!("The Git source {name} {what}; see muster sources show {name}");
+            let owner = settings.project.map_or(Owner::Server, Owner::Project);
+            Some(Condition::new(Rule::GitSyncFailed, name, owner, summary))
+        };
+        Ok(self.all().await?.into_iter().filter_map(condition).collect())
     }
 }
 

@@ -5,6 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Where a source's files are and what they hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -17,6 +19,7 @@ pub struct SourceSettings {
     /// The directory in the repository. Default: its root.
     pub path: String,
     /// `project` (default) for a Compose project, or `configs` for the configurations that `muster.yaml` lists.
+    #[schema(value_type = states::SourceKind)]
     pub kind: String,
     /// The project to deploy. Default: the source's name.
     pub project: Option<String>,
@@ -86,6 +89,7 @@ pub struct Source {
     pub settings: SourceSettings,
     /// `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
     /// (by someone else's deployment or rollout).
+    #[schema(value_type = states::SourceState)]
     pub state: String,
     /// The commit that `state` is about.
     #[schema(required)]

@@ -34,7 +34,7 @@ fn no_path_or_link_leads_out_of_a_checkout_and_modes_do_not_depend_on_the_umask(
         assert!(error.contains("leads out of the repository"), "{service} {top}: {error}");
     };
     let absolute = outer.join("outside").display().to_string();
-    for out in ["../../outside", "./absolute", "./relative", "./inside/../../outside", &absolute] {
+    for out in ["../../outside", "./absolute", "./relative", "./inside/../../../outside", &absolute] {
         refuses(&format!("image: a, env_file: [{out}/file]"), "");
         refuses(&format!("image: a, env_file: [{{path: {out}/missing, required: false}}]"), "");
         refuses(&format!("extends: {{file: {out}/file, service: a}}"), "");

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use axum::body::Bytes;
@@ -10,11 +11,12 @@ use axum::response::Response;
 use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use testkit::{Fate, Machine, Opening, found};
+use testkit::{Fate, Machine, Opening, look_for, within};
 
 use crate::hosts::{Api, opened};
 use crate::world::World;
 
+const PATIENCE: Duration = Duration::from_secs(90);
 const TOKEN: &str = "token-of-the-repository";
 
 struct Repository {
@@ -101,12 +103,12 @@ async fn set(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
 
 /// Waits for the outcome of a commit, which must be `state` with a reason that contains `reason`.
 async fn outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
-    let source = found("the outcome of a commit", async || {
+    let source = look_for(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         let is_running = source["state"] == "syncing" || source["state"] == "deploying";
         (source["commit"] == commit && !is_running).then_some(source)
-    })
-    .await;
+    });
+    let source = within(PATIENCE, "the outcome of a commit", source).await;
     assert!(source["state"] == state && source["reasons"].to_string().contains(reason), "{source}");
     source
 }
@@ -168,7 +170,7 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
     let commit = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=4")]);
     sync(&api, &commit, "failed", "rolled back").await;
     api.call("PATCH", "/alert-rules/git_sync_failed", Some(json!({ "delay_seconds": 1 }))).await;
-    testkit::until_async("an alert", alerts).await;
+    within(PATIENCE, "an alert", look_for(async || alerts().await.then_some(()))).await;
 
     assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
     assert_eq!(api.service("web").await.ready, 1);
