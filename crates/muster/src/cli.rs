@@ -32,6 +32,7 @@ pub(crate) mod mesh;
 mod packages;
 mod services;
 pub(crate) mod sign_in;
+pub(crate) mod sources;
 pub(crate) mod streams;
 pub(crate) mod supervisor;
 pub(crate) mod volumes;
@@ -148,6 +149,8 @@ pub(crate) enum Command {
     Deployments(DeploymentsArgs),
     /// List, inspect and remove projects
     Projects(ProjectsArgs),
+    /// Deploy projects and roll out configurations from Git
+    Sources(sources::SourcesArgs),
     /// Inspect, scale, roll back and remove services
     Services(ServicesArgs),
     /// List replicas

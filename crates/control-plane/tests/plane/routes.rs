@@ -18,12 +18,14 @@ enum Needs {
     Session,
     Viewer,
     Operator,
+    /// An operator's session and no API token.
+    OperatorSession,
     Admin,
     /// An administrator's session and no API token.
     AdminSession,
 }
 
-use Needs::{Admin, AdminSession, Nothing, Operator, Session, Viewer};
+use Needs::{Admin, AdminSession, Nothing, Operator, OperatorSession, Session, Viewer};
 
 /// Method, path as the document has it, who may call it, a body.
 fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
@@ -263,8 +265,28 @@ fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
 }
 
 /// Every operation; the one that ends the session comes last.
+/// The same for Git sources.
+fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    vec![
+        ("GET", "/sources", Viewer, Value::Null),
+        ("GET", "/sources/{name}", Viewer, Value::Null),
+        ("PUT", "/sources/{name}", AdminSession, json!({ "settings": {} })),
+        ("DELETE", "/sources/{name}", Admin, Value::Null),
+        ("POST", "/sources/{name}/sync", Operator, Value::Null),
+        ("POST", "/sources/{name}/approve", OperatorSession, json!({ "commit": "0" })),
+        ("POST", "/sources/{name}/hook", Nothing, Value::Null),
+    ]
+}
+
 fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
-    hosting().into_iter().chain(storage()).chain(offers()).chain(trust()).chain(table()).collect()
+    hosting()
+        .into_iter()
+        .chain(storage())
+        .chain(offers())
+        .chain(trust())
+        .chain(sources())
+        .chain(table())
+        .collect()
 }
 
 /// A credential: whose role, whether it is an API token, its text.
@@ -290,10 +312,10 @@ async fn credentials(world: &World) -> Vec<Credential> {
 fn may(needs: Needs, credential: &Credential) -> bool {
     let rank = |needs| match needs {
         Nothing | Session | Viewer => 1,
-        Operator => 2,
+        Operator | OperatorSession => 2,
         Admin | AdminSession => 3,
     };
-    let is_personal = matches!(needs, Session | AdminSession);
+    let is_personal = matches!(needs, Session | OperatorSession | AdminSession);
     rank(credential.role) >= rank(needs) && !(is_personal && credential.is_program)
 }
 

@@ -1,8 +1,5 @@
 //! The command line of `muster deploy`, `diff`, `deployments` and `projects`.
 
-#[path = "sources.rs"]
-pub(crate) mod sources;
-
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -197,8 +194,6 @@ pub(crate) enum ProjectsVerb {
     Variables(ProjectsVariables),
     /// Deploy a project again from its stored files, optionally with other variables
     Redeploy(ProjectsRedeploy),
-    /// Git sources
-    Sources(sources::SourcesArgs),
     /// Remove a project and stop its services; volumes are kept unless --volumes is set
     Rm(ProjectsRm),
 }

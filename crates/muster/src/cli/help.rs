@@ -30,6 +30,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "port-forward",
             "services",
             "projects",
+            "sources",
             "deployments",
             "builds",
             "jobs",

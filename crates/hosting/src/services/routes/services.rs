@@ -153,6 +153,7 @@ pub(super) async fn restart(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let outline = context.services.plan_restart(&project, &name).await?;
+    require_own_hosts(&context, &caller, &outline).await?;
     let entry = caller.entry("service.restart", format!("service/{project}/{name}"));
     let message = format!("restart {name}");
     begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
@@ -192,6 +193,7 @@ pub(super) async fn start(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let outline = context.services.plan_start(&project, &name).await?;
+    require_own_hosts(&context, &caller, &outline).await?;
     let entry = caller.entry("service.start", format!("service/{project}/{name}"));
     let message = format!("start {name}");
     begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await

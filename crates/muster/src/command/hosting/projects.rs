@@ -31,7 +31,6 @@ pub(crate) fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failur
         ProjectsVerb::Export(args) => runtime.block_on(source::export(&args, global)),
         ProjectsVerb::Variables(args) => runtime.block_on(source::variables(&args, global)),
         ProjectsVerb::Redeploy(args) => runtime.block_on(source::redeploy(args, global)),
-        ProjectsVerb::Sources(args) => super::sources(args, global),
         ProjectsVerb::Rm(args) => runtime.block_on(rm(&args, global)),
     }
 }
