@@ -68,7 +68,7 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     api.gone("h1", host).await;
     let list =
         firing(&operator, &["host_offline h1 1", "service_down shop/db 1", "service_down shop/web 1"]).await;
-    assert_eq!(list["items"][0]["inhibited_by"], list["items"][2]["id"], "{list}");
+    assert_eq!(list["items"][2]["inhibited_by"], list["items"][0]["id"], "{list}");
     let message = requests(&all, 1).await[0].json();
     assert_eq!(
         (&message["type"], &message["data"]["lines"][2]),
