@@ -264,6 +264,24 @@ fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// The same for alerts.
+fn alerts() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    vec![
+        ("GET", "/alerts", Viewer, Value::Null),
+        ("GET", "/alerts/history", Viewer, Value::Null),
+        ("GET", "/alert-rules", Viewer, Value::Null),
+        ("PATCH", "/alert-rules/{name}", Admin, json!({})),
+        ("GET", "/alert-silences", Viewer, Value::Null),
+        ("POST", "/alert-silences", Operator, json!({ "duration_seconds": 0 })),
+        ("DELETE", "/alert-silences/{id}", Operator, Value::Null),
+        ("GET", "/alert-channels", Admin, Value::Null),
+        ("POST", "/alert-channels", Admin, json!({ "name": "", "kind": "", "destination": {} })),
+        ("PATCH", "/alert-channels/{name}", Admin, json!({})),
+        ("DELETE", "/alert-channels/{name}", Admin, Value::Null),
+        ("POST", "/alert-channels/{name}/test", Admin, Value::Null),
+    ]
+}
+
 /// Every operation; the one that ends the session comes last.
 /// The same for Git sources.
 fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
@@ -284,6 +302,7 @@ fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
         .chain(storage())
         .chain(offers())
         .chain(trust())
+        .chain(alerts())
         .chain(sources())
         .chain(table())
         .collect()
