@@ -1,5 +1,7 @@
 //! Users, passwords and API tokens: what they open, and that it is over at once.
 
+mod scopes;
+
 use api::api_tokens::{CreatedApiToken, NewApiToken};
 use api::users::{AccountChange, NewAccount, NewPassword};
 use api::{Client, ClientError};

@@ -210,6 +210,8 @@ fn host_of(url: &str) -> String {
 struct Me<'a> {
     user: &'a str,
     role: &'a str,
+    /// `null`: everywhere.
+    scope: Option<api::scopes::Scope>,
     url: &'a str,
     /// The context that the login is kept in; `null`: a token was given.
     context: Option<&'a str>,
@@ -221,13 +223,20 @@ struct Me<'a> {
 pub(crate) fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> {
     let contexts = Contexts::load()?;
     let client = context::client(&args.connection, global)?;
-    let session = runtime()?.block_on(client.session())?;
+    let runtime = runtime()?;
+    let session = runtime.block_on(client.session())?;
+    let scope = match runtime.block_on(client.session_scope()) {
+        // A server from before scopes.
+        Err(error) if error.status() == Some(404) => None,
+        answer => answer?.scope,
+    };
     let kept = context::stored(&contexts, &args.connection, global)?.map(|(name, _)| name);
     // A token without an end has the last moment that can be written.
     let ends = Some(session.expires_at.as_str()).filter(|at| !at.starts_with("9999-"));
     let me = Me {
         user: &session.user.name,
         role: &session.user.role,
+        scope,
         url: client.base(),
         context: kept.filter(|_| args.connection.token.is_none()),
         expires_at: ends,
@@ -236,6 +245,7 @@ pub(crate) fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> 
         let lines = [
             ("user", safe(me.user)),
             ("role", safe(me.role)),
+            ("scope", super::users::scope_text(me.scope.as_ref())),
             ("server", safe(me.url)),
             ("context", me.context.map_or_else(|| "none (using a token)".to_owned(), safe)),
             ("until", me.expires_at.map_or_else(|| "never expires".to_owned(), safe)),

@@ -85,3 +85,30 @@ fn an_api_token_serves_commands_and_the_trail_says_what_it_did() {
     run(&place, &["tokens", "list", "--token", token], 4);
     run(&place, &["api-tokens", "revoke", "99", "--yes"], 3);
 }
+
+#[test]
+fn users_and_tokens_get_a_scope_and_show_it() {
+    let place = Place::new();
+    let server = place.server(&["--insecure-http"]);
+    log_in(&place, &server, "admin", server.ready.admin_password.as_deref().unwrap());
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    let made =
+        json(&place, &words("users create ann --role operator --project shop-* --host-selector team=a"));
+    assert!(run(&place, &words("users list"), 0).contains("projects shop-*; hosts team=a"));
+    assert!(run(&place, &words("users set ann --role admin"), 2).contains("cannot have a scope"));
+    assert!(run(&place, &words("users set ann --selector team!=a"), 2).contains("invalid selector"));
+    run(&place, &words("users set ann --unscoped --config a"), 2);
+    assert_eq!(json(&place, &words("users set ann --unscoped"))["scope"], Json::Null);
+    run(&place, &words("users set ann --selector team=a --config a-*"), 0);
+
+    log_in(&place, &server, "ann", made["password"].as_str().unwrap());
+    assert!(run(&place, &["whoami"], 0).contains("scope    agents team=a; configs a-*"));
+    assert!(run(&place, &words("api-tokens create ci --config b"), 2).contains("cannot exceed"));
+    run(&place, &words("api-tokens create ci --config a-1"), 0);
+    assert!(run(&place, &words("api-tokens list"), 0).contains("configs a-1"));
+    for list in
+        ["agents", "configs", "assignments", "tokens", "hosts", "projects", "volumes", "domains", "images"]
+    {
+        run(&place, &[list, "list"], 0);
+    }
+}

@@ -8,7 +8,7 @@ use store::{AgentQuery, AgentWrite, Enrolment, LabelTarget};
 
 use super::world::{NOW, World, description_of, entry, open, uid, with_part};
 
-const KEYS: [&str; 5] = ["service.name", "host.name", "env", "pid", "never used"];
+const KEYS: [&str; 7] = ["service.name", "host.name", "env", "pid", "never used", "label:env", "label:pid"];
 
 fn value() -> impl Strategy<Value = AttributeValue> {
     prop_oneof![

@@ -76,3 +76,18 @@ async fn the_mark_is_in_the_database_before_an_enrolment_is_answered() {
         assert!(known > 0, "agent {n}");
     }
 }
+
+#[tokio::test]
+async fn labels_from_before_schema_25_put_their_agents_in_a_scope() {
+    let directory = tempfile::tempdir().unwrap();
+    let conn = Connection::open(directory.path().join("muster.db")).unwrap();
+    conn.execute_batch(include_str!("../fixtures/schema-24.sql")).unwrap();
+    conn.execute_batch("UPDATE agent_label SET uid = (SELECT uid FROM agent)").unwrap();
+    drop(conn);
+    let store = open(directory.path());
+    for (labels, total) in [("env=prod", 1), ("service.name=otelcol", 0)] {
+        let scope = Some(model::Scope::parse(&[], &[], &[labels.to_owned()], &[]).unwrap());
+        let page = store.list_agents(AgentQuery { scope, ..Default::default() }).await.unwrap();
+        assert_eq!(page.total, total, "{labels}");
+    }
+}
