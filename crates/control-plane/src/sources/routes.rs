@@ -1,4 +1,4 @@
-//! /api/v1/sources.
+//! The routes of /api/v1/sources: settings, status, and requests to sync or approve. The push hook is in `hook`.
 
 use api::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
 use axum::Json;

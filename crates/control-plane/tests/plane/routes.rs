@@ -209,9 +209,6 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/services/{project}/{service}/restart", Operator, none.clone()),
         ("POST", "/services/{project}/{service}/stop", Operator, none.clone()),
         ("POST", "/services/{project}/{service}/start", Operator, none.clone()),
-        ("GET", "/projects/{project}/source", Operator, none.clone()),
-        ("GET", "/projects/{project}/variables", Viewer, none.clone()),
-        ("PATCH", "/projects/{project}/variables", Operator, json!({ "variables": { "A": "b" } })),
         ("GET", "/services/{project}/{service}/logs", Viewer, none.clone()),
         ("GET", "/projects/{project}/secrets", Viewer, none.clone()),
         ("PUT", "/projects/{project}/secrets/{name}", Operator, json!({ "content": "YQ==" })),
@@ -283,9 +280,12 @@ fn alerts() -> Vec<(&'static str, &'static str, Needs, Value)> {
 }
 
 /// Every operation; the one that ends the session comes last.
-/// The same for Git sources.
+/// The same for stored sources and Git sources.
 fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
     vec![
+        ("GET", "/projects/{project}/source", Operator, Value::Null),
+        ("GET", "/projects/{project}/variables", Viewer, Value::Null),
+        ("PATCH", "/projects/{project}/variables", Operator, json!({ "variables": { "A": "b" } })),
         ("GET", "/sources", Viewer, Value::Null),
         ("GET", "/sources/{name}", Viewer, Value::Null),
         ("PUT", "/sources/{name}", AdminSession, json!({ "settings": {} })),
