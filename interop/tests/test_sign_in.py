@@ -34,7 +34,7 @@ class Cli:
         self.world, self.url = world, server.ready["console"]
         self.env = {"MUSTER_CONFIG_DIR": str(world.folder / name)}
         if server.tls:
-            self.env["MUSTER_FINGERPRINT"] = server.ready["ca_fingerprint"]
+            self.env["MUSTER_FINGERPRINT"] = server.api("GET", "/api/v1/overview")["ca_fingerprint"]
 
     def run(self, *words, stdin="", ok=True, env=None):
         done = subprocess.run([binary(), *words], input=stdin, env=self.env | (env or {}), capture_output=True, text=True, timeout=120)
