@@ -96,11 +96,14 @@ async fn the_timeline_says_when_an_agent_failed_and_recovered() {
     };
     let errors = ["cannot reach postgres://app:hunter2@db", "", "queue is full"];
     for (count, error) in (1..).zip(errors) {
-        let health = opamp_proto::wire::ComponentHealth {
-            healthy: error.is_empty(),
-            last_error: error.into(),
-            ..Default::default()
-        };
+        let root = opamp_proto::wire::ComponentHealth { healthy: error.is_empty(), ..Default::default() };
+        let mut health = opamp_proto::wire::ComponentHealth { last_error: error.into(), ..root.clone() };
+        if count == 3 {
+            health = opamp_proto::wire::ComponentHealth {
+                component_health_map: [("exporter:otlp".into(), health)].into(),
+                ..root
+            };
+        }
         let report = opamp_proto::wire::AgentToServer { health: Some(health), ..heartbeat(1, count) };
         websocket.ask(&report).await;
         operator.when("the change", &path, |seen| changes(seen).len() as u64 == count).await;

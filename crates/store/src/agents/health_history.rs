@@ -25,10 +25,9 @@ pub(super) fn record(
         return Ok(());
     }
     let health = write.parts.get(Part::Health).and_then(|it| wire::ComponentHealth::decode(it.clone()).ok());
-    let error = health.filter(|health| !health.healthy).map(|health| {
-        let cause = if health.last_error.is_empty() { health.status } else { health.last_error };
-        abbreviate(&redact_message(&cause), MAX_ERROR)
-    });
+    let error = health
+        .filter(|health| !health.healthy)
+        .map(|health| abbreviate(&redact_message(first_error(&health).unwrap_or(&health.status)), MAX_ERROR));
     let insert = "INSERT INTO agent_health_change (agent_id, at, error) VALUES (?1, ?2, ?3)
                   ON CONFLICT (agent_id, at) DO UPDATE SET error = excluded.error";
     db.conn.prepare_cached(insert)?.submit((id, write.last_seen.0, error))?;
@@ -36,6 +35,12 @@ pub(super) fn record(
                     SELECT at FROM agent_health_change WHERE agent_id = ?1 ORDER BY at DESC LIMIT 1 OFFSET ?2)";
     db.conn.prepare_cached(trim)?.submit((id, KEPT))?;
     Ok(())
+}
+
+/// The Collector reports an error on its component, and only a status at the root.
+fn first_error(health: &wire::ComponentHealth) -> Option<&str> {
+    let own = Some(health.last_error.as_str()).filter(|error| !error.is_empty());
+    own.or_else(|| health.component_health_map.values().filter(|part| !part.healthy).find_map(first_error))
 }
 
 impl Store {
