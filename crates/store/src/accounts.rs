@@ -75,7 +75,7 @@ impl Store {
                 ),
                 format!(
                     "SELECT object, '' FROM ({audited}
-                         action IN ('approval-rule.create', 'backup-target.set', 'webhook.create')
+                         action IN ('approval-rule.create', 'backup-target.set', 'webhook.create', 'alert-channel.create')
                          AND NOT EXISTS (SELECT 1 FROM audit l WHERE l.object = a.object AND l.id > a.id
                              AND l.action LIKE '%.delete')) found GROUP BY object ORDER BY object"
                 ),

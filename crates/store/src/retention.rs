@@ -26,7 +26,7 @@ pub struct Retention {
 /// Spares the entries that [`Store::access_created_by`] reads, and those of [`ASSIGNED`].
 const AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action NOT LIKE 'user.%' AND action NOT LIKE 'token.%' AND action NOT LIKE 'webhook.%'
-    AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%'
+    AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%' AND action NOT LIKE 'alert-channel.%'
     AND action NOT IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
 /// The audit entries that tell [`REVISIONS`] when a revision was last assigned.

@@ -139,6 +139,7 @@ fn review(items: &[CreatedAccess]) -> String {
             "approval-rule" => format!("muster certificates remove-rule {name}"),
             "backup-target" => format!("muster volumes targets rm {name}"),
             "webhook" => format!("muster webhooks rm {name}"),
+            "alert-channel" => format!("muster alerts channels rm {name}"),
             _ => String::new(),
         };
         vec![safe(&item.kind), name, safe(&item.label), command]
