@@ -132,6 +132,33 @@ fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// The same for single sign-on, second factors and CI rules.
+fn sign_in() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    let rule = json!({ "name": "a", "issuer": "", "claims": {}, "role": "viewer" });
+    vec![
+        ("GET", "/sign-in", Nothing, Value::Null),
+        ("GET", "/sign-in/sso/start", Nothing, Value::Null),
+        ("GET", "/sign-in/sso/callback", Nothing, Value::Null),
+        ("POST", "/sign-in/sso/token", Nothing, json!({})),
+        ("POST", "/sign-in/totp", Nothing, json!({})),
+        ("POST", "/sign-in/ci", Nothing, json!({ "rule": "a", "token": "a" })),
+        ("GET", "/sign-in/settings", Admin, Value::Null),
+        ("PUT", "/sign-in/provider", AdminSession, json!({ "issuer": "", "client_id": "a" })),
+        ("DELETE", "/sign-in/provider", AdminSession, Value::Null),
+        ("PUT", "/sign-in/groups", AdminSession, json!({ "name": "a", "role": "viewer" })),
+        ("DELETE", "/sign-in/groups/{name}", AdminSession, Value::Null),
+        ("PUT", "/sign-in/password", AdminSession, json!({ "enabled": true })),
+        ("GET", "/sign-in/ci-rules", Admin, Value::Null),
+        ("POST", "/sign-in/ci-rules", AdminSession, rule),
+        ("DELETE", "/sign-in/ci-rules/{name}", Admin, Value::Null),
+        ("GET", "/session/totp", Session, Value::Null),
+        ("POST", "/session/totp", Session, json!({ "password": "" })),
+        ("POST", "/session/totp/confirm", Session, json!({ "code": "1" })),
+        ("POST", "/session/totp/disable", Session, json!({ "code": "1" })),
+        ("DELETE", "/users/{name}/totp", AdminSession, Value::Null),
+    ]
+}
+
 /// The same for packages and connection settings.
 fn offers() -> Vec<(&'static str, &'static str, Needs, Value)> {
     vec![
@@ -302,6 +329,7 @@ fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
         .chain(storage())
         .chain(offers())
         .chain(trust())
+        .chain(sign_in())
         .chain(alerts())
         .chain(sources())
         .chain(table())
