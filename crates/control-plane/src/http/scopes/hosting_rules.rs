@@ -57,7 +57,9 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("PUT DELETE", "/projects/{project}/secrets/{name}", Own(Project)),
     ("POST", "/projects/{project}/services/{service}/runs", Own(Project)),
     ("GET", "/projects/{project}/source", Own(Project)),
-    ("GET PATCH", "/projects/{project}/variables", Own(Project)),
+    ("GET", "/projects/{project}/variables", Own(Project)),
+    // A Git source would deploy the new values without a scope. A redeployment checks them against it.
+    ("PATCH", "/projects/{project}/variables", Unscoped),
     ("GET PUT", "/registries", Unscoped),
     ("DELETE", "/registries/{registry}", Unscoped),
     ("GET", "/registry-grants", Unscoped),
