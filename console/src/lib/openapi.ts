@@ -4253,7 +4253,7 @@ export interface components {
              * @description `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
              *     (by someone else's deployment or rollout).
              */
-            state: string;
+            state: components["schemas"]["SourceState"];
             /** @description The first line of its message. */
             subject: string | null;
             /** @description The last commit that was deployed completely. */
@@ -4261,6 +4261,8 @@ export interface components {
             /** @description Warnings about the commit. Empty for viewers. */
             warnings: string[];
         };
+        /** @enum {string} */
+        SourceKind: "project" | "configs";
         /** @description Response of `GET /sources`. */
         SourceList: {
             /** @description Sorted by name. */
@@ -4287,7 +4289,7 @@ export interface components {
              * @description `project` (default) for a Compose project, or `configs` for the configurations that `muster.yaml` lists.
              * @default project
              */
-            kind?: string;
+            kind?: components["schemas"]["SourceKind"];
             /**
              * @description The SSH host keys to accept, as lines of a `known_hosts` file. Required for SSH.
              * @default null
@@ -4325,6 +4327,8 @@ export interface components {
              */
             username?: string | null;
         };
+        /** @enum {string} */
+        SourceState: "syncing" | "waiting" | "deploying" | "synced" | "failed" | "superseded";
         /** @description Body of `POST /sign-in/sso/token`. */
         SsoCode: {
             /** @description The code that the browser received. */
