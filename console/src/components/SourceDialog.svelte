@@ -9,7 +9,7 @@
   const { source, onsaved, onclose }: { source: Source | null; onsaved: (saved: Schema['SavedSource']) => void; onclose: () => void } = $props();
   const stored = untrack(() => source?.settings);
   const form = $state({
-    url: '', branch: 'main', path: '', kind: 'project', poll_seconds: 60, ...stored,
+    url: '', branch: 'main', path: '', kind: 'project' as 'project' | 'configs', poll_seconds: 60, ...stored,
     name: untrack(() => source?.name ?? ''), files: stored?.files?.join(', ') ?? '', profiles: stored?.profiles?.join(', ') ?? '', token: '', ssh_key: '', new_hook_secret: false,
   });
   const ssh = $derived(/^(ssh:|[^/:]+@)/.test(form.url));

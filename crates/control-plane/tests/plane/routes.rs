@@ -127,6 +127,8 @@ fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/restarts", Operator, json!({ "agents": [UID] })),
         ("GET", "/restarts/{id}", Viewer, Value::Null),
         ("POST", "/agents/validate-config", Operator, json!({ "selector": "", "files": [] })),
+        ("GET", "/ca.pem", Viewer, Value::Null),
+        ("GET", "/agents/{uid}/output", Operator, Value::Null),
         ("GET", "/agents/{uid}/custom-messages", Operator, Value::Null),
         ("POST", "/agents/{uid}/custom-messages", Operator, json!({ "capability": "a.b", "type": "c" })),
     ]
@@ -306,7 +308,21 @@ fn alerts() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// Every operation; the one that ends the session comes last.
+/// The same for access rules and the DNS provider.
+fn domain_rules() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    let domain = json!({ "name": "a.test", "project": "a", "service": "a" });
+    let provider = json!({ "kind": "none", "zones": [] });
+    vec![
+        ("GET", "/domain-rules", Viewer, Value::Null),
+        ("POST", "/domain-rules", Operator, json!({ "domain": domain, "rules": {} })),
+        ("PATCH", "/domain-rules/{name}", Operator, json!({})),
+        ("DELETE", "/domain-rules/{name}", Operator, Value::Null),
+        ("GET", "/ingress/dns-provider", Viewer, Value::Null),
+        ("PUT", "/ingress/dns-provider", Admin, json!({ "provider": provider, "secret": "" })),
+        ("DELETE", "/ingress/dns-provider", Admin, Value::Null),
+    ]
+}
+
 /// The same for stored sources and Git sources.
 fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
     vec![
@@ -323,6 +339,7 @@ fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
+/// Every operation; the one that ends the session comes last.
 fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
     hosting()
         .into_iter()
@@ -332,6 +349,7 @@ fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
         .chain(sign_in())
         .chain(alerts())
         .chain(sources())
+        .chain(domain_rules())
         .chain(table())
         .collect()
 }
