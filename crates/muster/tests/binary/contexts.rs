@@ -112,7 +112,7 @@ fn who_somebody_is_to_the_server_is_said_without_a_secret() {
     }
     let me: Json = serde_json::from_str(&run(&place, &["whoami", "-o", "json"], 0)).unwrap();
     let names: Vec<_> = me.as_object().unwrap().keys().collect();
-    assert_eq!(names, ["context", "expires_at", "role", "url", "user"]);
+    assert_eq!(names, ["context", "expires_at", "role", "scope", "url", "user"]);
     let made = run(&place, &["api-tokens", "create", "ci", "--role", "viewer", "-o", "json"], 0);
     let made: Json = serde_json::from_str(&made).unwrap();
     let said = run(&place, &["whoami", "--token", made["token"].as_str().unwrap()], 0);
