@@ -133,7 +133,7 @@ async function certificate(page, server) {
 async function allIsWell(page, server) {
   await signInTo(page, server, '/');
   const list = panel(page, 'Needs attention');
-  for (const name of [/^Host eu-2 has \d problems/, 'Host edge-7 is offline', '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
+  for (const name of [/^Host eu-2 has \d problems/, /^Host edge-7 is offline$/, '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
   await list.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
   onNthOffer(server.workers, 1, { error: 'cannot bind' });
   await server.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 50, strategy: { soak_seconds: 0, on_failure: 'rollback' } });
