@@ -1,5 +1,6 @@
 //! /api/v1/projects, /services, /deployments and what belongs to them: what runs on hosts.
 
+pub mod canary;
 pub mod git;
 pub mod source;
 

@@ -28,6 +28,7 @@ fn one_of(values: Vec<String>) -> RefOr<Schema> {
 
 publish! {
     ActorKind = states::ActorKind::ALL,
+    CanaryState = model::service::canary::StageState::ALL,
     AlertChannelKind = model::alert::ChannelKind::ALL,
     AlertRuleName = model::alert::Rule::ALL,
     AlertSeverity = model::alert::Severity::ALL,

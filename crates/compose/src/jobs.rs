@@ -55,7 +55,11 @@ fn job(at: &At, problems: &mut Problems<'_>) -> JobSpec {
     job
 }
 
-fn choice<T: Copy>(at: Option<At>, choices: &[(&str, T)], problems: &mut Problems<'_>) -> Option<T> {
+pub(super) fn choice<T: Copy>(
+    at: Option<At>,
+    choices: &[(&str, T)],
+    problems: &mut Problems<'_>,
+) -> Option<T> {
     let at = at?;
     let text = at.text(problems)?;
     let found = choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use model::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
 mod build;
+mod canary;
 mod check;
 mod deploy;
 pub mod dockerignore;

@@ -9,7 +9,7 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 10] = [
+const SERVICE_KEYS: [&str; 11] = [
     "singleton",
     "share_volumes",
     "wait_for_server",
@@ -20,6 +20,7 @@ const SERVICE_KEYS: [&str; 10] = [
     "allow_host_paths",
     "domains",
     "jobs",
+    "canary",
 ];
 
 /// Whether paths of hosts are allowed; read before mounts are.
@@ -64,7 +65,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" | "domains" | "jobs" => {}
+            "allow_host_paths" | "domains" | "jobs" | "canary" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }

@@ -235,6 +235,7 @@ fn finished(
         host_access: false,
         image_pins: std::collections::BTreeMap::new(),
         jobs: super::jobs::read(at, problems),
+        canary: super::canary::read(at, problems),
     };
     spec.domains = super::domains::read(at, &spec, problems);
     let is_server = !(spec.ports.is_empty() && spec.domains.is_empty());

@@ -35,8 +35,11 @@ impl IngressTask {
         loop {
             let active = self.desired.borrow().is_some() && self.online.borrow().is_some();
             if active && let Ok(status) = self.netd.status().await {
-                let status =
-                    IngressStatus { backends: status.ingress.backends, access_rules: status.access_rules };
+                let status = IngressStatus {
+                    backends: status.ingress.backends,
+                    access_rules: status.access_rules,
+                    canaries: status.ingress.canaries,
+                };
                 if reported.replace(status.clone()).as_ref() != Some(&status) {
                     self.link.send(ToServer::IngressStatus(status));
                 }

@@ -8,6 +8,7 @@
 //! [`agent`] the host's.
 
 pub mod agent;
+pub mod canary;
 pub mod desired;
 pub mod frame;
 pub mod generation;

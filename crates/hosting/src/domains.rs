@@ -2,6 +2,7 @@
 //! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
 
 pub(crate) mod alerts;
+mod canary;
 mod certificates;
 pub(crate) mod conflicts;
 mod dns01;
@@ -145,8 +146,17 @@ impl Ingress {
 
     /// The names of the reachable ingress hosts whose agent or netd predates access rules.
     fn outdated(&self, snapshot: &Snapshot) -> Vec<String> {
+        self.hosts_without(snapshot, |it| it.access_rules)
+    }
+
+    /// The names of the reachable ingress hosts that lack a feature.
+    pub(crate) fn hosts_without(
+        &self,
+        snapshot: &Snapshot,
+        feature: fn(&IngressStatus) -> bool,
+    ) -> Vec<String> {
         let reports = lock(&self.reports);
-        let is_old = |id| snapshot.is_reachable(id) && reports.get(id).is_some_and(|it| !it.access_rules);
+        let is_old = |id| snapshot.is_reachable(id) && reports.get(id).is_some_and(|it| !feature(it));
         snapshot.hosts.iter().filter(|it| is_old(&it.id)).map(|it| it.name.clone()).collect()
     }
 

@@ -7,6 +7,7 @@ mod access_log;
 mod backend;
 mod basic_auth;
 mod body;
+mod canary;
 mod client;
 mod connection;
 mod forward;
@@ -28,6 +29,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use host_proto::canary::Comparison;
 use host_proto::desired::{Certificate, DesiredState, Ingress};
 use host_proto::id::{CertificateId, ReplicaId};
 use host_proto::message::ServiceTraffic;
@@ -95,6 +97,8 @@ pub struct Status {
     pub backends: BTreeSet<ReplicaId>,
     /// Counters by service.
     pub traffic: Vec<ServiceTraffic>,
+    /// The requests of each canary stage. Absent from a proxy that cannot split traffic.
+    pub canaries: Option<BTreeMap<String, Comparison>>,
 }
 
 /// A running proxy. Dropping it closes all connections.
@@ -164,6 +168,7 @@ impl Proxy {
         Status {
             backends: table.backends.values().cloned().chain(busy).map(|it| it.replica.clone()).collect(),
             traffic: table.counters.iter().map(|(id, counters)| counters.total(id)).collect(),
+            canaries: Some(table.stages.iter().map(|(id, stage)| (id.clone(), stage.total())).collect()),
         }
     }
 

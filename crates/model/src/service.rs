@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub mod bind;
+pub mod canary;
 pub mod domain;
 pub mod health;
 mod host_access;
@@ -83,6 +84,9 @@ pub struct ServiceSpec {
     /// Its jobs, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub jobs: BTreeMap<String, JobSpec>,
+    /// How a new release is tried on a share of the requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<canary::CanarySpec>,
 }
 
 /// What each replica of a service is.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use host_proto::canary::Split;
 use host_proto::desired::{
     Action, Chain, Egress, FirewallRule, HttpRoute, Ingress, Network, PortRange, Protocol, Upstream, Where,
 };
@@ -11,6 +12,7 @@ use model::UnixMillis;
 use model::hosting::ingress::{Claim, Domains};
 use model::hosting::{Host, Phase, ProjectWorld, Replica};
 
+use crate::canary::Canary;
 use crate::step::{Change, Step};
 
 /// The host label that selects ingress hosts.
@@ -48,6 +50,7 @@ pub fn routes<'a>(
                 service: claim.owner(),
                 upstreams,
                 rules: Vec::new(),
+                canary: split(&claim, &address),
             };
             routes.insert(claim.domain.key(), (claim, route));
         }
@@ -55,18 +58,33 @@ pub fn routes<'a>(
     routes.into_values().collect()
 }
 
-/// The healthy replicas, or all serving ones if none is healthy. Each is reached on the port of its own release.
+/// The healthy replicas, or all serving ones if none is healthy.
 fn upstreams(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Vec<Upstream> {
     let replicas = claim.project.replicas_of(&claim.service.id);
     let serving: Vec<_> = replicas.filter(|it| it.phase == Phase::Serving && address(it).is_some()).collect();
     let any_ready = serving.iter().any(|it| it.is_ready());
-    let upstream = |replica: &Replica| {
-        let own =
-            claim.project.release_of(replica)?.spec.domains.iter().find(|it| it.key() == claim.domain.key());
-        let ip = address(replica)?.into();
-        Some(Upstream { replica_id: replica.id.clone(), ip, port: own.unwrap_or(claim.domain).port })
-    };
-    serving.into_iter().filter(|it| it.is_ready() || !any_ready).filter_map(upstream).collect()
+    serving
+        .into_iter()
+        .filter(|it| it.is_ready() || !any_ready)
+        .filter_map(|it| upstream(claim, it, address(it)?))
+        .collect()
+}
+
+/// A replica is reached on the port of its own release.
+fn upstream(claim: &Claim<'_>, replica: &Replica, ip: Ipv4Addr) -> Option<Upstream> {
+    let own =
+        claim.project.release_of(replica)?.spec.domains.iter().find(|it| it.key() == claim.domain.key());
+    Some(Upstream { replica_id: replica.id.clone(), ip: ip.into(), port: own.unwrap_or(claim.domain).port })
+}
+
+/// The share of a running canary stage. Without a ready replica, the old release serves it, and it counts as failed.
+fn split(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Option<Split> {
+    let canary = Canary::of(claim.project, &claim.service.id).filter(|it| it.stage().started_at.is_some())?;
+    // A host that cannot reach the new replicas has nothing to compare.
+    canary.replicas().find_map(&address)?;
+    let ready = canary.replicas().filter(|it| it.is_ready());
+    let upstreams = ready.filter_map(|it| upstream(claim, it, address(it)?)).collect();
+    Some(Split { id: canary.id(), percent: canary.stage().percent, sticky: canary.spec.sticky, upstreams })
 }
 
 /// Lets containers that may reach the internet also reach the domains that their own host serves.

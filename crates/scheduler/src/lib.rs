@@ -10,6 +10,7 @@ pub mod address;
 pub mod adoption;
 pub mod anonymous;
 pub mod blocks;
+pub mod canary;
 pub mod certificates;
 pub mod desired;
 pub mod failover;

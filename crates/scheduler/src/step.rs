@@ -98,6 +98,13 @@ pub enum Change {
         /// How it stands.
         outcome: ItemOutcome,
     },
+    /// A service's canary advances.
+    Canary {
+        /// Which service.
+        service_id: ServiceId,
+        /// All its stages.
+        stages: Vec<model::service::canary::Stage>,
+    },
     /// The deployment goes on to another state. With [`DeploymentState::Done`] the releases that it led to become the
     /// current ones.
     Deployment {

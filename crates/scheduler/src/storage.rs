@@ -105,7 +105,7 @@ pub fn order<'a>(
 }
 
 /// [`order`] beside the releases that are wanted now.
-pub(crate) fn wanted_order(world: &ProjectWorld, release: &Release) -> Order {
+pub fn wanted_order(world: &ProjectWorld, release: &Release) -> Order {
     order(world, release, world.services.iter().filter_map(|it| world.wanted(it).release))
 }
 

@@ -32,6 +32,7 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     if before.update.order != after.update.order {
         lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
     }
+    lines.extend((before.canary != after.canary).then(|| "canary options".to_owned()));
     if before.depends_on != after.depends_on {
         lines.push("depends_on".to_owned());
     }

@@ -94,6 +94,7 @@ impl Fleet {
             releases: [(release.id.clone(), release)].into(),
             replicas: Vec::new(),
             jobs: Vec::new(),
+            canary: None,
             networks: Vec::new(),
             volumes: Vec::new(),
             deployment: None,
@@ -162,6 +163,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         host_access: false,
         image_pins: Default::default(),
         jobs: Default::default(),
+        canary: None,
         domains: Vec::new(),
         one_shot: false,
     };

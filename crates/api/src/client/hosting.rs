@@ -263,6 +263,19 @@ impl Client {
         self.send(Method::POST, &format!("/deployments/{}/abort", path_part(id)), None::<&()>).await
     }
 
+    /// `POST /deployments/{id}/approve`.
+    pub async fn approve_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
+        self.send(Method::POST, &format!("/deployments/{}/approve", path_part(id)), None::<&()>).await
+    }
+
+    /// `GET /deployments/{id}/canary`.
+    pub async fn canary_stages(
+        &self,
+        id: &str,
+    ) -> Result<crate::services::canary::CanaryStageList, ClientError> {
+        self.get(&format!("/deployments/{}/canary", path_part(id))).await
+    }
+
     /// `GET /services`.
     pub async fn services(&self, project: Option<&str>) -> Result<ServiceList, ClientError> {
         self.get(&with_query("/services", &[("project", project.map(str::to_owned))])).await

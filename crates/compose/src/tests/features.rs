@@ -38,6 +38,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         host_access: false,
         image_pins: BTreeMap::new(),
         jobs: BTreeMap::new(),
+        canary: None,
         shared: Shared {
             networks: vec![NetworkSpec {
                 name: "default".to_owned(),

@@ -188,7 +188,11 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
     let old = first.state(|it| it.ingress?.routes.pop()?.upstreams.pop()).await.replica_id;
     first
         .outbox
-        .send(ToServer::IngressStatus(IngressStatus { backends: [old.clone()].into(), access_rules: true }))
+        .send(ToServer::IngressStatus(IngressStatus {
+            backends: [old.clone()].into(),
+            access_rules: true,
+            canaries: None,
+        }))
         .unwrap();
     let (_, deployment) = api.deploy(&web(2, "{name: shop.test, port: 4000}")).await;
     first

@@ -75,6 +75,8 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/assignments/{id}/pause", Operator, json!({})),
         ("POST", "/assignments/{id}/resume", Operator, json!({})),
         ("POST", "/assignments/{id}/abort", Operator, json!({})),
+        ("POST", "/deployments/{id}/approve", Operator, json!({})),
+        ("GET", "/deployments/{id}/canary", Viewer, none.clone()),
         ("GET", "/assignments/{id}/clear-preview", Viewer, none.clone()),
         ("GET", "/agents/{uid}/config/rendered", Viewer, none.clone()),
         ("POST", "/agents/{uid}/config/preview", Viewer, json!({ "config": "not-there" })),

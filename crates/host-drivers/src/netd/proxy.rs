@@ -61,7 +61,9 @@ impl Ingress {
     }
 
     pub(super) fn status(&self) -> Status {
-        self.proxy.as_ref().map(Proxy::status).unwrap_or_default()
+        self.proxy
+            .as_ref()
+            .map_or_else(|| Status { canaries: Some([].into()), ..Status::default() }, Proxy::status)
     }
 
     pub(super) async fn drain(self, limit: Duration) {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::WireRoute;
 use super::{AccessRules, Upstream};
+use crate::canary::Split;
 use crate::id::{CertificateId, ServiceId};
 use crate::secret::Secret;
 
@@ -45,6 +46,8 @@ pub struct HttpRoute {
     pub upstreams: Vec<Upstream>,
     /// The access rules of all paths of the domain's name. A request gets those with the longest prefix.
     pub rules: Vec<AccessRules>,
+    /// Set while a new release is compared with `upstreams`.
+    pub canary: Option<Split>,
 }
 
 /// A host name and path prefix of a service, with its proxy options.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Domain, HttpRoute, Upstream};
+use crate::canary::Split;
 use crate::id::ServiceId;
 use crate::secret::Secret;
 
@@ -50,6 +51,9 @@ pub(super) struct WireRoute {
     upstreams: Vec<Upstream>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     guarded: Option<Guarded>,
+    /// Every reader that knows this also knows `guarded`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    canary: Option<Split>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -59,18 +63,18 @@ struct Guarded {
 }
 
 impl From<HttpRoute> for WireRoute {
-    fn from(HttpRoute { domain, service_id, service, upstreams, rules }: HttpRoute) -> Self {
+    fn from(HttpRoute { domain, service_id, service, upstreams, rules, canary }: HttpRoute) -> Self {
         let (upstreams, guarded) = match rules.is_empty() {
             true => (upstreams, None),
             false => (Vec::new(), Some(Guarded { rules, upstreams })),
         };
-        Self { domain, service_id, service, upstreams, guarded }
+        Self { domain, service_id, service, upstreams, guarded, canary }
     }
 }
 
 impl From<WireRoute> for HttpRoute {
-    fn from(WireRoute { domain, service_id, service, upstreams, guarded }: WireRoute) -> Self {
+    fn from(WireRoute { domain, service_id, service, upstreams, guarded, canary }: WireRoute) -> Self {
         let Guarded { rules, upstreams } = guarded.unwrap_or(Guarded { rules: Vec::new(), upstreams });
-        Self { domain, service_id, service, upstreams, rules }
+        Self { domain, service_id, service, upstreams, rules, canary }
     }
 }

@@ -1,15 +1,18 @@
 //! What ingress hosts report: results of certificate orders (REQ-10), backends in use and request counters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::canary::Comparison;
 use crate::id::{CertificateId, ReplicaId, ServiceId};
 use crate::secret::Secret;
 use crate::trim::{Trim, line};
 
 /// Most backends in one [`IngressStatus`].
 const MAX_BACKENDS: usize = 100_000;
+/// Most canary stages in one [`IngressStatus`].
+const MAX_CANARIES: usize = 1_000;
 /// Longest failure message, in characters.
 const MAX_REASON: usize = 1_000;
 
@@ -62,6 +65,9 @@ pub struct IngressStatus {
     /// Whether both the agent and the running netd know access rules.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub access_rules: bool,
+    /// The requests of each running canary stage, by its ID. Absent if the agent or netd cannot split traffic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canaries: Option<BTreeMap<String, Comparison>>,
 }
 
 /// Requests for one service since a host's proxy started.
@@ -91,6 +97,9 @@ impl Trim for IngressStatus {
     fn trim(&mut self) {
         while self.backends.len() > MAX_BACKENDS {
             self.backends.pop_last();
+        }
+        while let Some(canaries) = self.canaries.as_mut().filter(|it| it.len() > MAX_CANARIES) {
+            canaries.pop_last();
         }
     }
 }

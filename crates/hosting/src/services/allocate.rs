@@ -97,6 +97,10 @@ impl Services {
                     Some(id) => ProjectWrite::Item(id, service_id, outcome),
                     None => continue,
                 },
+                Change::Canary { service_id, stages } => {
+                    let Some(id) = deployment else { continue };
+                    ProjectWrite::Canary(id, service_id, stages)
+                }
                 Change::Deployment { state, reason } => match deployment {
                     Some(id) => ProjectWrite::Deployment(id, state, reason),
                     None => continue,

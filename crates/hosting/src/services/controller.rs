@@ -99,6 +99,7 @@ impl Services {
             now = clock::now();
             step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
         }
+        self.ingress.advance_canaries(&mut step, &world, now).await?;
         self.ingress.hold_stops(&mut step, &world, now).await?;
         let mut writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
         if writes.is_empty() && !step.changes.is_empty() {
@@ -179,7 +180,7 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
                 hosts.extend(place.map(|place| place.host_id.clone()));
             }
             // Which ports are open follows from the wanted releases.
-            Change::Item { .. } => {}
+            Change::Item { .. } | Change::Canary { .. } => {}
             Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
                 hosts.extend(world.hosts().into_iter().cloned())
             }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod binds;
+mod canary;
 mod completion;
 mod credentials;
 mod deletions;

@@ -1,6 +1,7 @@
 //! Routes for projects, deployments, services, their files and their logs.
 
 mod adoption;
+mod canary;
 mod project_files;
 mod project_source;
 mod projects;
@@ -29,6 +30,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(projects::deployments))
         .routes(routes!(projects::show_deployment))
         .routes(routes!(projects::abort))
+        .routes(routes!(canary::list))
+        .routes(routes!(canary::approve))
         .routes(routes!(services::list))
         .routes(routes!(services::show, services::remove))
         .routes(routes!(services::releases))

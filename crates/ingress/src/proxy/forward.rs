@@ -15,6 +15,7 @@ use tokio::time::timeout_at;
 
 use super::backend::{Kind, Lease, Sender};
 use super::body::{RequestBody, Upload};
+use super::canary::Probe;
 use super::client::Client;
 use super::headers;
 use super::record::Record;
@@ -49,22 +50,27 @@ pub(super) async fn send(
     let upload = request.body().upload();
     let limit = Duration::from_millis(route.domain.timeout_ms);
     let mut deadline = record.started + limit;
-    let mut response = {
-        let mut attempts = pin!(attempts(route, request, record, upgrade.is_some()));
+    let mut probe = route.stage.as_ref().map(|it| it.assign(record.client.worker, record.origin));
+    let result = {
+        let mut attempts = pin!(attempts(route, request, record, upgrade.is_some(), probe.as_mut()));
         loop {
             let result = timeout_at(deadline.into(), &mut attempts).await;
             match (result, upload.as_deref().map(|upload| *lock(upload))) {
                 (_, Some(Upload::TooLarge)) => return Err(TOO_LARGE),
                 (_, Some(Upload::Broken)) => return Err(BAD_BODY),
-                (Ok(result), _) => break result?,
+                (Ok(result), _) => break result,
                 (_, Some(Upload::Sent(at) | Upload::Waiting(at))) if at + limit > deadline => {
                     deadline = at + limit
                 }
                 (_, Some(Upload::Waiting(_))) => return Err(STALLED),
-                _ => return Err(TIMEOUT),
+                _ => break Err(TIMEOUT),
             }
         }
     };
+    if let Some(mut probe) = probe {
+        probe.failed |= result.as_ref().map_or(true, |it| it.status().is_server_error());
+    }
+    let mut response = result?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         tokio::spawn(tunnel(
             upgrade.ok_or(BAD_RESPONSE)?,
@@ -83,6 +89,7 @@ async fn attempts(
     mut request: Request<RequestBody>,
     record: &mut Record,
     upgrade: bool,
+    mut probe: Option<&mut Probe<'_>>,
 ) -> Result<Response<Incoming>, Failure> {
     let replayable = request.method().is_safe() && request.body().is_end_stream();
     let kind = match route.domain.h2c {
@@ -91,8 +98,13 @@ async fn attempts(
         false => Kind::Once,
     };
     let (mut failed, mut failure, mut replays) = (Vec::new(), NO_BACKEND, 0);
+    let canary = probe.as_ref().is_some_and(|it| it.is_canary);
     for attempt in 0..MAX_ATTEMPTS {
-        let Some((index, backend)) = route.pick(&failed) else { break };
+        let Some((index, backend)) = route.pick(&failed, canary) else { break };
+        if let Some(probe) = &mut probe {
+            // A retry hides the failure from the client, but must not hide it from the gate.
+            probe.failed |= !failed.is_empty() || route.is_canary(index) != canary;
+        }
         if let Some(entry) = &mut record.log {
             entry.backend = Some(backend.address);
         }

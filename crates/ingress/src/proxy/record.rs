@@ -1,5 +1,6 @@
 //! Accounting. A request's [`Record`] travels with the response body, and is counted and logged when it is dropped.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -56,6 +57,8 @@ impl Counters {
 
 pub(super) struct Record {
     pub(super) client: Arc<Client>,
+    /// The client's address, also behind a trusted proxy.
+    pub(super) origin: IpAddr,
     pub(super) started: Instant,
     pub(super) log: Option<Box<Entry>>,
     pub(super) lease: Option<Lease>,
@@ -65,10 +68,11 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(client: &Arc<Client>, log: Option<Box<Entry>>) -> Self {
+    pub(super) fn new(client: &Arc<Client>, origin: IpAddr, log: Option<Box<Entry>>) -> Self {
         client.started.fetch_add(1, Relaxed);
         Self {
             client: client.clone(),
+            origin,
             started: Instant::now(),
             log,
             lease: None,

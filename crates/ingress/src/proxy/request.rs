@@ -55,7 +55,8 @@ pub(super) fn handle(
     mut request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
     let origin = Origin::of(table, client, request.headers());
-    let mut record = Record::new(client, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
+    let mut record =
+        Record::new(client, origin.ip, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
     let mut guard = None;
     let action = decide(table, origin, &mut request, &mut record, &mut guard);
     // In HTTP/2, hyper would send a body in response to HEAD.

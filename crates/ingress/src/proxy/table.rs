@@ -18,6 +18,7 @@ use rustls::sign::CertifiedKey;
 
 use super::backend::Backend;
 use super::basic_auth::{Turn, Verifier};
+use super::canary::Stage;
 use super::guard::Guards;
 use super::record::Counters;
 use super::{Config, headers, path};
@@ -35,6 +36,7 @@ pub(super) struct Table {
     pub(super) rejected: Vec<(CertificateId, String)>,
     pub(super) backends: HashMap<Upstream, Arc<Backend>>,
     pub(super) counters: BTreeMap<ServiceId, Counters>,
+    pub(super) stages: BTreeMap<String, Arc<Stage>>,
     pub(super) thumbprint: String,
     pub(super) https_port: u16,
     pub(super) access_log: bool,
@@ -45,8 +47,12 @@ pub(super) struct Route {
     pub(super) service: Arc<str>,
     pub(super) counters: Counters,
     pub(super) guards: Guards,
+    pub(super) stage: Option<Arc<Stage>>,
+    /// Those of a canary release come last, from `first_canary`.
     backends: Vec<Arc<Backend>>,
-    next: AtomicUsize,
+    first_canary: usize,
+    /// The turn among the old release's backends, and among the canary's.
+    next: [AtomicUsize; 2],
 }
 
 impl Table {
@@ -72,14 +78,29 @@ impl Table {
                 || old.backends.get(upstream).cloned().unwrap_or_else(|| Backend::new(upstream, workers));
             self.backends.entry(upstream.clone()).or_insert_with(inherit).clone()
         };
-        let backends = route.upstreams.iter().map(backend).collect();
+        let canaries = route.canary.iter().flat_map(|it| &it.upstreams);
+        let backends = route.upstreams.iter().chain(canaries).map(backend).collect();
+        let stage = route.canary.as_ref().map(|split| {
+            let inherit = || old.stages.get(&split.id).cloned().unwrap_or_else(|| Stage::new(split, workers));
+            self.stages.entry(split.id.clone()).or_insert_with(inherit).clone()
+        });
+        let (first_canary, next) = (route.upstreams.len(), Default::default());
         let inherit =
             || old.counters.get(&route.service_id).cloned().unwrap_or_else(|| Counters::new(workers));
         let counters = self.counters.entry(route.service_id.clone()).or_insert_with(inherit).clone();
         let guards = Guards::new(&route.rules, |hash| self.verifier(hash, old));
         let (domain, service) = (route.domain.clone(), route.service.as_str().into());
         let routes = self.routes.entry(domain.name.trim_start_matches('*').to_owned()).or_default();
-        routes.push(Arc::new(Route { domain, service, counters, guards, backends, next: 0.into() }));
+        routes.push(Arc::new(Route {
+            domain,
+            service,
+            counters,
+            guards,
+            stage,
+            backends,
+            first_canary,
+            next,
+        }));
     }
 
     fn verifier(&mut self, hash: &Secret, old: &Self) -> Arc<Verifier> {
@@ -162,17 +183,25 @@ impl Route {
         Some(())
     }
 
-    /// The next backend in turn that is not in `failed`. An ejected one is chosen only when no other is left.
-    pub(super) fn pick(&self, failed: &[usize]) -> Option<(usize, &Arc<Backend>)> {
-        let count = self.backends.len();
-        let first = self.next.fetch_add(1, Relaxed).checked_rem(count)?;
-        let mut untried = (first..count).chain(0..first).filter(|index| !failed.contains(index));
+    /// The next backend in turn that is not in `failed`, of the request's release and else of the other one. An ejected
+    /// one is chosen only when no other is left.
+    pub(super) fn pick(&self, failed: &[usize], canary: bool) -> Option<(usize, &Arc<Backend>)> {
+        let (old, new) = (0..self.first_canary, self.first_canary..self.backends.len());
+        let (own, other) = if canary { (new, old) } else { (old, new) };
+        let next = &self.next[usize::from(canary)];
+        let first = own.start + next.fetch_add(1, Relaxed).checked_rem(own.len()).unwrap_or(0);
+        let mut untried =
+            (first..own.end).chain(own.start..first).chain(other).filter(|index| !failed.contains(index));
         let index =
             untried.clone().find(|index| self.backends[*index].admits()).or_else(|| untried.next())?;
-        if index != first {
+        if index != first && own.contains(&index) {
             // Otherwise the neighbour of an ejected backend would get twice its share.
-            self.next.store(index + 1, Relaxed);
+            next.store(index - own.start + 1, Relaxed);
         }
         Some((index, &self.backends[index]))
+    }
+
+    pub(super) fn is_canary(&self, backend: usize) -> bool {
+        backend >= self.first_canary
     }
 }

@@ -78,6 +78,7 @@ pub(crate) fn route(domain: Domain, upstreams: &[&Upstream]) -> HttpRoute {
         service: "shop/web".to_owned(),
         upstreams,
         rules: Vec::new(),
+        canary: None,
     }
 }
 

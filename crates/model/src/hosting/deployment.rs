@@ -45,6 +45,8 @@ pub struct DeploymentItem {
     pub to: Option<ReleaseId>,
     /// How it stands.
     pub outcome: ItemOutcome,
+    /// The stages of its canary, if it has one.
+    pub canary: Vec<crate::service::canary::Stage>,
 }
 
 states! {

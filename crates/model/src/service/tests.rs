@@ -20,6 +20,7 @@ fn small() -> ServiceSpec {
         host_access: false,
         image_pins: BTreeMap::new(),
         jobs: BTreeMap::new(),
+        canary: None,
         shared: Shared::default(),
     }
 }

@@ -122,6 +122,8 @@ pub(crate) enum DeploymentsVerb {
     Show(DeploymentsShow),
     /// Abort a running deployment and roll back its services
     Abort(DeploymentsAbort),
+    /// Continue after a canary stage that awaits approval or has too little traffic to judge
+    Approve(DeploymentsAbort),
 }
 
 /// `muster deployments list`.
@@ -160,7 +162,7 @@ pub(crate) struct DeploymentsShow {
     pub(crate) connection: Connection,
 }
 
-/// `muster deployments abort`.
+/// `muster deployments abort` and `approve`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsAbort {
     /// Deployment number

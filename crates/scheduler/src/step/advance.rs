@@ -7,6 +7,7 @@ use model::service::{Condition, Order, Scale};
 use super::settle::opening;
 use super::{AWAITED, Change, DRAIN, DRAIN_PATIENCE, Failures, Look, Step};
 use crate::adoption::{self, Progress};
+use crate::canary::{self, Canary};
 use crate::judge::{Verdict, judge, judge_prepared};
 use crate::world::Presence;
 
@@ -117,6 +118,9 @@ impl Look<'_> {
             return;
         }
         match judge(replica, release, self.now) {
+            Verdict::Ready if Canary::of(self.world, &self.service.id).is_some() => {
+                step.look_at(self.now.after(canary::INTERVAL));
+            }
             Verdict::Ready => match opening(self.world, self.hosts, &self.service.id, self.now) {
                 // The one that it replaces would be gone when the port turns out to be taken.
                 Some(until) if self.replaces(replica) => {
@@ -220,7 +224,10 @@ impl Look<'_> {
         };
         let comes = |it: &&Replica| it.is_coming() && self.is_current(it) && self.has_older(it, replicas);
         let awaited = replicas.iter().copied().find(|it| comes(it) || leaves(it));
-        let mut busy = awaited.is_some();
+        let mut room = Canary::of(self.world, &self.service.id)
+            .map_or(usize::from(awaited.is_none()), |it| {
+                it.size(self.slots.len()).saturating_sub(replicas.iter().copied().filter(comes).count())
+            });
         for number in self.slots.keys().copied() {
             let here: Vec<&Replica> = replicas.iter().copied().filter(|it| it.number == number).collect();
             let (new, old): (Vec<&Replica>, Vec<&Replica>) =
@@ -252,8 +259,8 @@ impl Look<'_> {
                     } else {
                         self.wait_for_end(step, failed, number, &old);
                     }
-                } else if !busy {
-                    busy = true;
+                } else if room > 0 {
+                    room -= 1;
                     match self.order_for(&staying) {
                         Order::StartFirst => self.add(step, failed, number, release, Phase::Starting),
                         // The one that serves on a host that is gone is not given up for one that cannot start there.
@@ -285,7 +292,9 @@ impl Look<'_> {
 
     /// A replica leaves: names and ports first, if they lead to it.
     fn dismiss(&self, step: &mut Step, replica: &Replica) {
+        let is_canary = || self.world.release_of(replica).is_some_and(|it| it.spec.canary.is_some());
         match replica.phase {
+            Phase::Starting if replica.is_ready() && is_canary() => step.phase(replica, Phase::Draining),
             Phase::Preparing | Phase::Starting => step.phase(replica, Phase::Removing),
             Phase::Serving => {
                 step.phase(replica, Phase::Draining);

@@ -67,6 +67,7 @@ impl Jobs {
             from: from.clone(),
             to: Some(new.id.clone()),
             outcome: ItemOutcome::Waiting,
+            canary: Vec::new(),
         };
         world.services.push(Service {
             id,

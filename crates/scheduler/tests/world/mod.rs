@@ -1,5 +1,6 @@
 //! A made-up host with a virtual clock, and the control plane's part in it: decisions are written down as the store would.
 
+pub(crate) mod canary;
 pub(crate) mod cluster;
 pub(crate) mod editor;
 mod engine;
@@ -58,6 +59,7 @@ pub(crate) struct Sim {
     last: Option<Deployment>,
     answers: bool,
     engine: Engine,
+    pub(crate) traffic: canary::Traffic,
 }
 
 impl Sim {
@@ -137,6 +139,7 @@ impl Sim {
             last: None,
             answers: true,
             engine: Engine::default(),
+            traffic: canary::Traffic::default(),
         }
     }
 
@@ -249,6 +252,7 @@ impl Sim {
                 from,
                 to,
                 outcome: ItemOutcome::Waiting,
+                canary: spec.canary.iter().flat_map(|it| it.pending_stages()).collect(),
             });
             self.world.releases.insert(release.id.clone(), release);
         }
@@ -262,6 +266,7 @@ impl Sim {
                     from,
                     to: None,
                     outcome: ItemOutcome::Waiting,
+                    canary: Vec::new(),
                 });
             }
         }
@@ -307,7 +312,10 @@ impl Sim {
     fn tick(&mut self) {
         for _ in 0..16 {
             self.host.blocks.ours = self.world.networks.iter().map(|it| it.subnet).collect();
-            let decided = self.decided();
+            let mut decided = self.decided();
+            scheduler::canary::advance(&mut decided, &self.world, UnixMillis(self.now), |id| {
+                self.traffic.of(id)
+            });
             if decided.changes.is_empty() {
                 break;
             }
@@ -317,6 +325,7 @@ impl Sim {
             }
         }
         self.now += 250;
+        self.serve();
         self.live();
         if let Some(watch) = &self.watch {
             watch(self);
@@ -368,6 +377,10 @@ impl Sim {
             Change::Item { service_id, outcome } => {
                 let deployment = self.world.deployment.as_mut().unwrap();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().outcome = outcome;
+            }
+            Change::Canary { service_id, stages } => {
+                let deployment = self.world.deployment.as_mut().unwrap();
+                deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
             }
             Change::Deployment { state, reason } => {
                 let deployment = self.world.deployment.as_mut().unwrap();

@@ -18,6 +18,7 @@ pub(crate) fn spec(image: &str) -> Wish {
         host_access: false,
         image_pins: Default::default(),
         jobs: Default::default(),
+        canary: None,
         domains: Vec::new(),
         one_shot: false,
     })
@@ -39,6 +40,11 @@ impl Wish {
     pub(crate) fn singleton(mut self) -> Self {
         self.0.scale = Scale::Singleton;
         self.order(Order::StopFirst)
+    }
+
+    pub(crate) fn canary(mut self, spec: model::service::canary::CanarySpec) -> Self {
+        self.0.canary = Some(spec);
+        self
     }
 
     pub(crate) fn spread(mut self) -> Self {

@@ -241,7 +241,7 @@ fn insert_item(db: &Db<'_>, id: i64, place: usize, item: &DeploymentItem) -> Res
     db.conn
         .prepare_cached(
             "INSERT INTO deployment_item (deployment_id, place, service_id, from_release, to_release, outcome, reason,
-             service_name) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
+             service_name, canary) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
         )?
         .execute((
             id,
@@ -252,6 +252,7 @@ fn insert_item(db: &Db<'_>, id: i64, place: usize, item: &DeploymentItem) -> Res
             outcome,
             reason,
             &item.service_name,
+ json::text(&item.canary, "canary")?,
         ))?;
     Ok(())
 }

@@ -260,7 +260,7 @@ pub(super) fn keep_shared(conn: &Connection, world: &ProjectWorld) -> Result<(),
 
 fn with_items(conn: &Connection, mut deployment: Deployment) -> Result<Deployment, StoreError> {
     let sql =
-        "SELECT service_id, from_release, to_release, outcome, reason, service_name FROM deployment_item
+        "SELECT service_id, from_release, to_release, outcome, reason, service_name, canary FROM deployment_item
                WHERE deployment_id = ?1 ORDER BY place";
     deployment.items = json::rows(&mut conn.prepare_cached(sql)?, [deployment.id.0], item)?;
     Ok(deployment)
@@ -384,5 +384,6 @@ fn item(row: &Row<'_>) -> Result<DeploymentItem, StoreError> {
         from: json::maybe_parsed(row, 1, "release id")?,
         to: json::maybe_parsed(row, 2, "release id")?,
         outcome,
+        canary: json::maybe(row, 6, "canary")?.unwrap_or_default(),
     })
 }

@@ -41,6 +41,8 @@ pub enum ProjectWrite {
     Forget(ReplicaId),
     /// A service of a deployment got somewhere, or did not.
     Item(DeploymentId, ServiceId, ItemOutcome),
+    /// A service's canary advances.
+    Canary(DeploymentId, ServiceId, Vec<model::service::canary::Stage>),
     /// A deployment goes on.
     Deployment(DeploymentId, DeploymentState, Option<String>),
     /// A volume is to go with all that is in it; [`Store::volumes_gone`] forgets it once it is.
@@ -215,6 +217,10 @@ pub(super) fn apply(
             let (word, reason) = outcome(result);
             let sql = "UPDATE deployment_item SET outcome = ?3, reason = ?4 WHERE deployment_id = ?1 AND service_id = ?2";
             db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), word, reason))?;
+        }
+        ProjectWrite::Canary(deployment, service, stages) => {
+            let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
+            db.conn.execute(sql, (deployment.0, service.as_str(), json::text(stages, "canary")?))?;
         }
         ProjectWrite::Deployment(id, state, reason) => advance(db, *id, *state, reason.as_deref(), now)?,
         ProjectWrite::Abandon(id) => {

@@ -42,6 +42,7 @@ fn old_release(service: &Service, number: u8) -> Release {
             host_access: false,
             image_pins: Default::default(),
             jobs: Default::default(),
+            canary: None,
             domains: Vec::new(),
             one_shot: false,
         },
@@ -72,6 +73,7 @@ fn deployment(service: &Service, version: u64, internal: bool, release: Release)
         from: None,
         to: Some(release.id.clone()),
         outcome: ItemOutcome::Waiting,
+        canary: Vec::new(),
     };
     NewDeployment {
         writes: Vec::new(),

@@ -17,6 +17,8 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/deployments", ByProject),
     ("GET", "/deployments/{id}", Own(Deployment)),
     ("POST", "/deployments/{id}/abort", Own(Deployment)),
+    ("POST", "/deployments/{id}/approve", Own(Deployment)),
+    ("GET", "/deployments/{id}/canary", Own(Deployment)),
     ("GET POST", "/domain-rules", Filtered),
     ("DELETE PATCH", "/domain-rules/{name}", Filtered),
     ("GET POST", "/domains", Filtered),

@@ -86,6 +86,8 @@ pub(crate) struct Planned {
     pub(crate) stop_first: bool,
     /// What it takes over from Docker Compose.
     pub(super) adopted: Vec<String>,
+    /// The stages of its canary.
+    pub(super) canary: Vec<model::service::canary::Stage>,
 }
 
 impl Outline {
@@ -97,6 +99,7 @@ impl Outline {
             from: planned.service.current.clone(),
             to: planned.release.as_ref().map(|release| release.id.clone()),
             outcome: ItemOutcome::Waiting,
+            canary: planned.canary.clone(),
         };
         self.planned.iter().filter(|it| it.change != Change::Unchanged).map(item).collect()
     }
@@ -182,6 +185,7 @@ impl Services {
         let size = |it: &Given| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         outline.sizes = wish.contents.iter().filter_map(size).collect();
         let mut outline = self.placed(outline, &world).await?;
+        self.plan_canaries(&mut outline, &world).await?;
         // What the hosts show ranks between the files' serious warnings and their others.
         let (serious, others): (Vec<_>, Vec<_>) =
             wish.compose.warnings.iter().partition(|it| it.priority == compose::Priority::Serious);
@@ -479,6 +483,7 @@ fn planned_service(
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        canary: Vec::new(),
     })
 }
 
@@ -549,6 +554,7 @@ fn going(world: &ProjectWorld, service: &Service) -> Planned {
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        canary: Vec::new(),
         adopted: Vec::new(),
     }
 }

@@ -267,6 +267,7 @@ pub(super) fn planned(
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        canary: Vec::new(),
         adopted: Vec::new(),
     }
 }

@@ -248,7 +248,7 @@ pub(super) async fn find(context: &Context, name: &str) -> Result<ProjectWorld, 
     found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}")))
 }
 
-async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiError> {
+pub(super) async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiError> {
     let number: i64 =
         id.parse().map_err(|_| ApiError::parameter("id", "the deployment ID must be a number"))?;
     let found = context.store.deployment(DeploymentId(number)).await?;
@@ -288,7 +288,10 @@ async fn told(
     })
 }
 
-async fn told_deployment(context: &Context, deployment: &Deployment) -> Result<DeploymentJson, ApiError> {
+pub(super) async fn told_deployment(
+    context: &Context,
+    deployment: &Deployment,
+) -> Result<DeploymentJson, ApiError> {
     let world = find(context, deployment.project_id.as_str()).await?;
     deployment_json(context, deployment, &world).await
 }
@@ -320,7 +323,9 @@ async fn deployment_json(
         let (state, reason) = match &item.outcome {
             ItemOutcome::Waiting => (DeployedState::Waiting, None),
             ItemOutcome::Done => {
-                (DeployedState::Done, new.iter().find_map(|it| it.report.as_ref()?.warning.clone()))
+                let warning = new.iter().find_map(|it| it.report.as_ref()?.warning.clone());
+                let notes = scheduler::canary::summary(&item.canary).into_iter().chain(warning);
+                (DeployedState::Done, notes.reduce(|one, other| format!("{one}; {other}")))
             }
             ItemOutcome::Failed(why) => (DeployedState::Failed, Some(why.clone())),
         };

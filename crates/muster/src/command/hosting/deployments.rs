@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::Client;
+use api::services::canary::{CanaryStage, ReleaseTraffic};
 use api::services::{DeployedService, Deployment};
 use tokio::time::Instant;
 
@@ -27,6 +28,7 @@ pub(crate) fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), 
         DeploymentsVerb::List(args) => runtime.block_on(list(&args, global)),
         DeploymentsVerb::Show(args) => runtime.block_on(show(&args, global)),
         DeploymentsVerb::Abort(args) => runtime.block_on(abort(&args, global)),
+        DeploymentsVerb::Approve(args) => runtime.block_on(approve(&args, global)),
     }
 }
 
@@ -68,7 +70,9 @@ async fn show(args: &DeploymentsShow, global: &Global) -> Result<(), Failure> {
         true => until_over(&client, one, Instant::now() + limit).await?,
         false => (one, Ok(())),
     };
-    output::value(args.output.format, &one, || details(&one), || vec![one.id.clone()])?;
+    // An older server has no such route.
+    let stages = client.canary_stages(&one.id).await.unwrap_or_default().items;
+    output::value(args.output.format, &one, || details(&one) + &canary(&stages), || vec![one.id.clone()])?;
     end
 }
 
@@ -86,6 +90,41 @@ fn details(one: &Deployment) -> String {
     lines.extend(reason.map(|reason| ("reason", reason)));
     let services = one.services.iter().map(|service| format!("\n  {}", service_line(service, &one.state)));
     page(&lines) + "\n\nservices" + &services.collect::<String>()
+}
+
+fn canary(stages: &[CanaryStage]) -> String {
+    if stages.is_empty() {
+        return String::new();
+    }
+    let traffic = |it: &ReleaseTraffic| {
+        or_dash(
+            it.p95_ms.map(|p95| format!("{} of {} failed, p95 {p95} ms", it.errors, it.requests)).as_deref(),
+        )
+    };
+    let rows = stages.iter().map(|it| {
+        vec![
+            safe(&it.service),
+            format!("{}%", it.percent),
+            safe(&it.state),
+            traffic(&it.new),
+            traffic(&it.old),
+        ]
+    });
+    format!("\n\n{}", output::table(&["canary", "share", "state", "new release", "old release"], rows))
+}
+
+async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let stages = canary(&client.canary_stages(&args.id).await?.items);
+    let plan = format!(
+        "Approve deployment {}: each waiting canary gets its next share of requests.{stages}",
+        safe(&args.id)
+    );
+    if !agree(args.consent, &plan)? {
+        return Ok(());
+    }
+    let one = client.approve_deployment(&args.id).await?;
+    output::value(args.output.format, &one, || sentence(&one), || vec![one.id.clone()])
 }
 
 async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {

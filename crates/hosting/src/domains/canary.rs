@@ -1,0 +1,40 @@
+//! What the ingress hosts report about canary stages. The counters are the hosts', so they outlast a server restart.
+
+use host_proto::canary::Comparison;
+use model::UnixMillis;
+use model::hosting::ProjectWorld;
+use scheduler::Step;
+use server_base::lock;
+use store::StoreError;
+
+use super::{Ingress, Snapshot};
+
+impl Ingress {
+    pub(crate) async fn advance_canaries(
+        &self,
+        step: &mut Step,
+        world: &ProjectWorld,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        if world.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
+            let snapshot = self.snapshot().await?;
+            scheduler::canary::advance(step, world, now, |id| self.canary_traffic(&snapshot, id));
+        }
+        Ok(())
+    }
+
+    /// The requests of a stage on all ingress hosts; `None` until each reachable one has reported to this server.
+    pub(crate) fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> Option<Comparison> {
+        let (reports, mut total) = (lock(&self.reports), Comparison::default());
+        for host in &snapshot.hosts {
+            match reports.get(&host.id) {
+                Some(report) => {
+                    report.canaries.iter().filter_map(|it| it.get(id)).for_each(|it| total.add(it))
+                }
+                None if snapshot.is_reachable(&host.id) => return None,
+                None => {}
+            }
+        }
+        Some(total)
+    }
+}

@@ -1,0 +1,70 @@
+//! Splits a route's requests between two releases, and counts the errors and latency of each.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use host_proto::canary::{Comparison, Split};
+
+use crate::lock;
+
+/// 2^64 divided by the golden ratio. Its multiples are spread evenly and, unlike every nth request, follow no period
+/// that the traffic could have too.
+const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// One stage of a canary release.
+pub(super) struct Stage {
+    percent: u64,
+    sticky: bool,
+    workers: Vec<Shard>,
+}
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard {
+    sequence: AtomicU64,
+    counted: Mutex<Comparison>,
+}
+
+impl Stage {
+    pub(super) fn new(split: &Split, workers: usize) -> Arc<Self> {
+        let workers = (0..workers).map(|_| Shard::default()).collect();
+        Arc::new(Self { percent: split.percent.into(), sticky: split.sticky, workers })
+    }
+
+    /// Chooses a request's release. A sticky client that has the new one keeps it in later stages and on every host.
+    pub(super) fn assign(&self, worker: usize, client: IpAddr) -> Probe<'_> {
+        let shard = &self.workers[worker];
+        let key = match client.to_canonical() {
+            _ if !self.sticky => shard.sequence.fetch_add(1, Relaxed) + 1,
+            IpAddr::V4(ip) => ip.to_bits().into(),
+            // The lower half changes with privacy extensions.
+            IpAddr::V6(ip) => u64::try_from(ip.to_bits() >> 64).unwrap_or(0),
+        };
+        let is_canary = key.wrapping_mul(GOLDEN) / (u64::MAX / 100 + 1) < self.percent;
+        Probe { shard, is_canary, failed: false, started: Instant::now() }
+    }
+
+    pub(super) fn total(&self) -> Comparison {
+        let mut total = Comparison::default();
+        self.workers.iter().for_each(|it| total.add(&lock(&it.counted)));
+        total
+    }
+}
+
+/// One request, which is counted when this is dropped. So one that its client abandons counts with the time that it waited.
+pub(super) struct Probe<'a> {
+    shard: &'a Shard,
+    started: Instant,
+    pub(super) is_canary: bool,
+    pub(super) failed: bool,
+}
+
+impl Drop for Probe<'_> {
+    fn drop(&mut self) {
+        let duration_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let Comparison { baseline, canary } = &mut *lock(&self.shard.counted);
+        if self.is_canary { canary } else { baseline }.record(duration_us, self.failed);
+    }
+}
