@@ -2,6 +2,7 @@
 
 pub mod canary;
 pub mod git;
+pub mod image_updates;
 pub mod source;
 
 use std::collections::BTreeMap;

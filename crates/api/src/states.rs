@@ -29,6 +29,8 @@ fn one_of(values: Vec<String>) -> RefOr<Schema> {
 publish! {
     ActorKind = states::ActorKind::ALL,
     CanaryState = model::service::canary::StageState::ALL,
+    ImageUpdateAction = model::service::image_update::Action::ALL,
+    ImageUpdateState = model::service::image_update::State::ALL,
     AlertChannelKind = model::alert::ChannelKind::ALL,
     AlertRuleName = model::alert::Rule::ALL,
     AlertSeverity = model::alert::Severity::ALL,

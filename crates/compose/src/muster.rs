@@ -1,6 +1,7 @@
 //! `x-muster:`, what only Muster knows: singletons, placement, the order and deadline of updates, and checks that the
 //! agent does.
 
+use model::service::image_update::{Action, ImageUpdates};
 use model::service::{Order, Placement, Spread};
 use model::{Selector, label, name};
 
@@ -9,7 +10,7 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 11] = [
+const SERVICE_KEYS: [&str; 12] = [
     "singleton",
     "share_volumes",
     "wait_for_server",
@@ -21,6 +22,7 @@ const SERVICE_KEYS: [&str; 11] = [
     "domains",
     "jobs",
     "canary",
+    "image_updates",
 ];
 
 /// Whether paths of hosts are allowed; read before mounts are.
@@ -65,10 +67,26 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" | "domains" | "jobs" | "canary" => {}
+            "allow_host_paths" | "domains" | "jobs" | "canary" | "image_updates" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }
+}
+
+/// `x-muster.image_updates` of a service: an action, or a map with `action` and `interval`.
+pub(super) fn image_updates(service: &At, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
+    let mut at = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
+    let mut updates = ImageUpdates::default();
+    if at.is_map() {
+        at.check_keys(&["action", "interval"], problems);
+        updates.interval_ms = at.get("interval").and_then(|it| it.duration_ms(problems));
+        if updates.interval_ms.is_some_and(|it| !(10_000..=30 * 86_400_000).contains(&it)) {
+            problems.error(&at, "the interval must be between 10s and 720h");
+        }
+        at = at.require("action", problems)?;
+    }
+    updates.action = super::jobs::choice(Some(at), &Action::ALL.map(|it| (it.as_str(), it)), problems)?;
+    Some(updates)
 }
 
 fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {

@@ -236,6 +236,7 @@ fn finished(
         image_pins: std::collections::BTreeMap::new(),
         jobs: super::jobs::read(at, problems),
         canary: super::canary::read(at, problems),
+        image_updates: muster::image_updates(at, problems).unwrap_or_default(),
     };
     spec.domains = super::domains::read(at, &spec, problems);
     let is_server = !(spec.ports.is_empty() && spec.domains.is_empty());

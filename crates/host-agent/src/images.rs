@@ -13,6 +13,7 @@ use host_drivers::docker::CacheRecord;
 use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, Gc, Image, ReplicaSpec};
 use host_proto::id::ReplicaId;
+use host_proto::image_check::ImageChecked;
 use reconcile::Trouble;
 use reconcile::images::{Fullness, Used, garbage, pull_name};
 use serde::{Deserialize, Serialize};
@@ -187,6 +188,19 @@ impl Images {
     fn lock(&self) -> MutexGuard<'_, List> {
         self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Answers `image_check`.
+pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: String) {
+    let (engine, desired) = (parts.engine.borrow().clone(), parts.seen.borrow().desired.clone());
+    let found = match engine.zip(desired) {
+        Some((engine, desired)) => {
+            engine.remote_digest(&image, &desired.registry).await.map_err(|it| it.text)
+        }
+        None => Err("the container engine is not responding".to_owned()),
+    };
+    let checked = ImageChecked { image, digest: found.clone().ok(), error: found.err().unwrap_or_default() };
+    parts.link.answer(re, host_proto::ToServer::ImageChecked(checked));
 }
 
 /// Where images and the build cache are stored.

@@ -81,6 +81,9 @@ impl Logs {
     fn request(&mut self, frame: Frame<ToAgent>) {
         match frame.body {
             ToAgent::LogsQuery(query) => self.query(frame.id, query),
+            ToAgent::ImageCheck(check) => {
+                self.tasks.spawn(crate::images::check(self.parts.clone(), frame.id, check.image));
+            }
             ToAgent::LogsCancel(cancel) => {
                 if let Some(task) = self.queries.remove(&cancel.query_id) {
                     task.abort();

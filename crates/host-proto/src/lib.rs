@@ -13,6 +13,7 @@ pub mod desired;
 pub mod frame;
 pub mod generation;
 pub mod id;
+pub mod image_check;
 pub mod inventory;
 pub mod join;
 pub mod limits;

@@ -26,6 +26,7 @@ pub use state::{HostRemoved, LeftVolume, NetSelftest, ReplicaStatus, SectionResu
 
 use crate::desired::DesiredState;
 use crate::frame::Body;
+use crate::image_check::{ImageCheck, ImageChecked};
 use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::stream::{ExecOpen, TcpOpen};
 use crate::task::{Build, Job, TaskLog, TaskRef, TaskResult};
@@ -105,6 +106,8 @@ messages! {
         HostLogsTail(HostLogsTail) = "host_logs_tail",
         /// The answer to `upgrade` (REQ-5).
         UpgradeStatus(UpgradeStatus) = "upgrade_status",
+        /// The answer to `image_check`.
+        ImageChecked(ImageChecked) = "image_checked",
     }
 }
 
@@ -153,6 +156,8 @@ messages! {
         TcpOpen(TcpOpen) = "tcp_open",
         /// Replace the agent's binary (REQ-5).
         Upgrade(Upgrade) = "upgrade",
+        /// Look up an image tag.
+        ImageCheck(ImageCheck) = "image_check",
         /// The operator removed this host (R7): containers stay.
         HostRemoved(HostRemoved) = "host_removed",
     }

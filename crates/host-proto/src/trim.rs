@@ -42,6 +42,7 @@ impl Trim for ToServer {
             Self::LogsEnded(ended) => ended.trim(),
             Self::Metrics(metrics) => metrics.trim(),
             Self::HostLogsTail(tail) => tail.trim(),
+            Self::ImageChecked(checked) => checked.trim(),
             // Numbers only.
             Self::UpgradeStatus(status) => status.trim(),
             Self::Ping(_) | Self::Pong(_) => {}

@@ -7,6 +7,7 @@ mod builds;
 mod context;
 mod domains;
 mod hosts;
+mod image_updates;
 mod jobs;
 mod live;
 mod mesh;
@@ -49,6 +50,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(streams::router())
         .merge(registry::router())
         .merge(jobs::router())
+        .merge(image_updates::routes::router())
         .merge(tasks::routes::router())
         .merge(builds::router())
 }
@@ -104,6 +106,7 @@ impl Runtime {
         base.spawn(availability::task::watch(self.services.clone()));
         base.spawn(availability::task::sample_usage(self.services.clone()));
         alerts::start(&self.context(base.clone()));
+        image_updates::start(&self.context(base.clone()));
         base.spawn(tasks::run(self.services.clone()));
         base.spawn(registry::run(self.context(base.clone())));
         base.spawn(upgrades::run(self.context(base.clone())));

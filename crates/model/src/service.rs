@@ -14,6 +14,7 @@ pub mod domain;
 pub mod health;
 mod host_access;
 pub mod image;
+pub mod image_update;
 pub mod job;
 pub mod limits;
 pub mod mount;
@@ -87,6 +88,9 @@ pub struct ServiceSpec {
     /// How a new release is tried on a share of the requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<canary::CanarySpec>,
+    /// What happens when the image's tag moves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_updates: image_update::ImageUpdates,
 }
 
 /// What each replica of a service is.

@@ -175,7 +175,7 @@ pub(crate) enum Command {
     PortForward(streams::PortForwardArgs),
     /// List, back up and restore volumes
     Volumes(volumes::VolumesArgs),
-    /// List and remove images in the built-in registry
+    /// Update a project's images, and manage those in the built-in registry
     Images(images::ImagesArgs),
     /// Show the servers that share the database
     Cluster(cluster::ClusterArgs),

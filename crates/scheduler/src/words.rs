@@ -33,6 +33,8 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
         lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
     }
     lines.extend((before.canary != after.canary).then(|| "canary options".to_owned()));
+    let [was, is] = [before, after].map(|it| (it.image_updates.action, it.image_updates.interval_ms));
+    lines.extend((was != is).then(|| format!("image updates: {}", is.0.as_str())));
     if before.depends_on != after.depends_on {
         lines.push("depends_on".to_owned());
     }

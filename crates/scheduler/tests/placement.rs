@@ -95,6 +95,7 @@ impl Fleet {
             replicas: Vec::new(),
             jobs: Vec::new(),
             canary: None,
+            image_updates: Default::default(),
             networks: Vec::new(),
             volumes: Vec::new(),
             deployment: None,
@@ -164,6 +165,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         image_pins: Default::default(),
         jobs: Default::default(),
         canary: None,
+        image_updates: Default::default(),
         domains: Vec::new(),
         one_shot: false,
     };

@@ -13,6 +13,7 @@ pub mod files;
 pub mod git_sources;
 pub mod host_logs;
 pub mod hosts;
+mod image_checks;
 pub mod ingress;
 pub mod join;
 mod json;

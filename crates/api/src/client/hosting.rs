@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::{Answer, Client, ClientError, path_part, with_query};
 use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
+use crate::services::image_updates::{ImageUpdateList, UpdateImages};
 use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
@@ -274,6 +275,16 @@ impl Client {
         id: &str,
     ) -> Result<crate::services::canary::CanaryStageList, ClientError> {
         self.get(&format!("/deployments/{}/canary", path_part(id))).await
+    }
+
+    /// `POST /projects/{project}/image-updates/check`.
+    pub async fn check_images(&self, project: &str) -> Result<ImageUpdateList, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/image-updates/check"), None::<&()>).await
+    }
+
+    /// `POST /projects/{project}/image-updates`.
+    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> Begun {
+        self.begun((Method::POST, &(project_path(project) + "/image-updates")), Some(update)).await
     }
 
     /// `GET /services`.

@@ -39,6 +39,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         image_pins: BTreeMap::new(),
         jobs: BTreeMap::new(),
         canary: None,
+        image_updates: Default::default(),
         shared: Shared {
             networks: vec![NetworkSpec {
                 name: "default".to_owned(),

@@ -53,6 +53,7 @@ impl Machine {
                 "jobs",
                 "deflate",
                 "logs",
+                "image_check",
                 "maintenance",
                 "netd",
                 "nft",

@@ -67,6 +67,27 @@ impl Engine {
         None
     }
 
+    /// The inner error is a credential helper's.
+    async fn find_credentials(
+        &self,
+        registry: &Registry,
+        wanted: &str,
+    ) -> Result<Result<Option<DockerCredentials>, String>, Trouble> {
+        Ok(match credentials(&self.with_own_credential(registry, wanted)?, wanted) {
+            Some(stored) => Ok(Some(stored)),
+            None => credential_helper::credentials(wanted).await,
+        })
+    }
+
+    /// The digest that a tag has in its registry.
+    pub async fn remote_digest(&self, name: &str, registry: &Registry) -> Result<String, Trouble> {
+        let name = self.engine_name(name);
+        let found = self.find_credentials(registry, &Reference::parse(&name).registry).await?;
+        let lookup = self.docker.inspect_registry_image(&name, found.unwrap_or_default());
+        let digest = within(LOOK, "look up image", lookup).await?.descriptor.digest;
+        digest.ok_or_else(|| retry("look up image: the registry returned no digest".to_owned()))
+    }
+
     /// Pulls an image. `progress` is told what the engine says, a line at a time.
     pub async fn pull(
         &self,
@@ -84,12 +105,7 @@ impl Engine {
             platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
-        let stored =
-            credentials(&self.with_own_credential(registry, &reference.registry)?, &reference.registry);
-        let found = match stored {
-            Some(stored) => Ok(Some(stored)),
-            None => credential_helper::credentials(&reference.registry).await,
-        };
+        let found = self.find_credentials(registry, &reference.registry).await?;
         // A broken helper must not stop the pull of a public image.
         let credentials = found.clone().unwrap_or_default();
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));

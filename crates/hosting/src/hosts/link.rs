@@ -88,7 +88,9 @@ pub(crate) async fn serve(
 }
 
 fn features() -> Vec<String> {
-    ["builds", "jobs", "deflate", "logs", "maintenance", "streams", "upgrade"].map(str::to_owned).to_vec()
+    ["builds", "jobs", "deflate", "logs", "image_check", "maintenance", "streams", "upgrade"]
+        .map(str::to_owned)
+        .to_vec()
 }
 
 struct Connection {
@@ -344,6 +346,7 @@ impl Connection {
             | ToServer::LogsEnded(_)
             | ToServer::MaintenanceStatus(_)
             | ToServer::UpgradeStatus(_)
+            | ToServer::ImageChecked(_)
             | ToServer::Error(_)) => {
                 self.asked.retain(|asked| !asked.is_closed());
                 // Whoever reads too slowly loses lines; the reader is told by a gap in the numbers.

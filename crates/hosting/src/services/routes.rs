@@ -15,7 +15,7 @@ use server_base::http::problem::ApiError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub(crate) use self::projects::project_name;
+pub(crate) use self::projects::{begun, find, project_name};
 use super::deploy::DeployError;
 use crate::context::Context;
 

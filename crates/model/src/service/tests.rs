@@ -21,6 +21,7 @@ fn small() -> ServiceSpec {
         image_pins: BTreeMap::new(),
         jobs: BTreeMap::new(),
         canary: None,
+        image_updates: Default::default(),
         shared: Shared::default(),
     }
 }

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Connection, Consent, Output};
+use super::{Attending, Connection, Consent, Output};
+use crate::complete::{Noun, names};
 
 /// `muster images`.
 #[derive(Debug, Args)]
@@ -23,6 +24,18 @@ pub(crate) enum ImagesVerb {
         #[command(flatten)]
         connection: Connection,
     },
+    /// Check whether the image tags of a project have moved
+    Check {
+        /// Project name
+        #[arg(add = names(Noun::Project))]
+        project: String,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Deploy the images that a project's tags have moved to
+    Update(ImagesUpdate),
     /// Delete a tag or an image that no release needs
     Rm {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST
@@ -45,4 +58,20 @@ pub(crate) enum ImagesVerb {
         #[command(flatten)]
         connection: Connection,
     },
+}
+
+/// `muster images update`.
+#[derive(Debug, Args)]
+pub(crate) struct ImagesUpdate {
+    /// A project, or one of its services
+    #[arg(value_name = "PROJECT[/SERVICE]", add = names(Noun::Project))]
+    pub(crate) target: String,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) attending: Attending,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }

@@ -7,6 +7,7 @@ mod deploy;
 mod deployments;
 mod domains;
 mod hosts;
+mod image_updates;
 mod images;
 mod ingress;
 mod jobs;

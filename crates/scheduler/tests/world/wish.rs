@@ -19,6 +19,7 @@ pub(crate) fn spec(image: &str) -> Wish {
         image_pins: Default::default(),
         jobs: Default::default(),
         canary: None,
+        image_updates: Default::default(),
         domains: Vec::new(),
         one_shot: false,
     })

@@ -43,6 +43,7 @@ fn old_release(service: &Service, number: u8) -> Release {
             image_pins: Default::default(),
             jobs: Default::default(),
             canary: None,
+            image_updates: Default::default(),
             domains: Vec::new(),
             one_shot: false,
         },

@@ -54,6 +54,8 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/projects/{project}/adoption", Own(Project)),
     ("POST", "/projects/{project}/builds", Own(Project)),
     ("POST", "/projects/{project}/deployments", Own(Project)),
+    ("GET POST", "/projects/{project}/image-updates", Own(Project)),
+    ("POST", "/projects/{project}/image-updates/check", Own(Project)),
     ("POST", "/projects/{project}/plan", Own(Project)),
     ("GET", "/projects/{project}/secrets", Own(Project)),
     ("PUT DELETE", "/projects/{project}/secrets/{name}", Own(Project)),

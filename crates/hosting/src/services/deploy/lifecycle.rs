@@ -1,8 +1,9 @@
-//! Restarting, stopping and starting one service. Each is a deployment of a copy of the current release, so images
+//! Restarting, stopping, starting and updating the image of a service. Each deploys a copy of the current release, so images
 //! stay pinned and volumes, including anonymous ones, pass to the next replicas.
 
 use model::hosting::{ProjectWorld, Release, Service};
-use model::service::{Scale, ServiceSpec};
+use model::service::image_update::Tracked;
+use model::service::{ANY_HOST, Scale, ServiceSpec};
 use server_base::clock;
 
 use super::outline::compared;
@@ -18,15 +19,30 @@ impl Services {
             let text = format!("{name} is stopped; start it with muster services start {name}");
             return Err(DeployError::Refused(vec![text]));
         }
-        let mut release =
-            new_release(&service.id, current.spec.clone(), current.files.clone(), clock::now())?;
-        let plain = current.container_hash.split('-').next().unwrap_or_default();
-        release.container_hash = format!("{plain}-{}", release.id);
-        release.spec.update.replaces_running =
-            completion::replaces_running(&world, &service, Some(&current), &release);
+        let release = replacement(&world, &service, &current)?;
         let change = (Change::Changed, vec!["restart".to_owned()]);
         let planned = planned(&world, &service, Some(release), true, change);
         self.outlined(world, vec![planned]).await
+    }
+
+    /// Moves services to the digests that their tags have, in one deployment.
+    pub(crate) async fn plan_image_update(
+        &self,
+        world: &ProjectWorld,
+        services: &[(&Service, Tracked<'_>)],
+    ) -> Result<Outline, DeployError> {
+        let mut all = Vec::new();
+        for (service, tracked) in services {
+            let Some(digest) = tracked.available() else { continue };
+            let mut release = replacement(world, service, tracked.release)?;
+            release.spec.image_pins = [(ANY_HOST.to_owned(), digest.clone())].into();
+            release.spec.image_updates.applied = true;
+            let line = format!("image {} is now {digest:.19}", release.spec.container.image.short());
+            all.push(planned(world, service, Some(release), true, (Change::Changed, vec![line])));
+        }
+        let mut outline = self.outlined(world.clone(), all).await?;
+        self.plan_canaries(&mut outline, world).await?;
+        Ok(outline)
     }
 
     /// Removes every replica.
@@ -80,4 +96,14 @@ impl Services {
         })?;
         Ok((world, service, current))
     }
+}
+
+/// A copy of a release that gets new containers.
+fn replacement(world: &ProjectWorld, service: &Service, current: &Release) -> Result<Release, DeployError> {
+    let mut release = new_release(&service.id, current.spec.clone(), current.files.clone(), clock::now())?;
+    let plain = current.container_hash.split('-').next().unwrap_or_default();
+    release.container_hash = format!("{plain}-{}", release.id);
+    release.spec.update.replaces_running =
+        completion::replaces_running(world, service, Some(current), &release);
+    Ok(release)
 }

@@ -433,6 +433,7 @@ fn planned_service(
     let current = service.current.as_ref().and_then(|id| world.releases.get(id));
     let mut spec = wished.spec.clone();
     completion::keep_restarting(current, has_failed(world, &service), &mut spec);
+    current.iter().for_each(|it| model::service::image_update::keep_update(&it.spec, &mut spec));
     if !wished.explicit_order {
         addresses::keep_stop_first(world, current, &mut spec);
     }

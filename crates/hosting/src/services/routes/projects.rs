@@ -224,7 +224,7 @@ pub(super) async fn abort(
 }
 
 /// What a request that began a deployment answers.
-pub(super) async fn begun(context: &Context, deployment: Option<Deployment>) -> Result<Response, ApiError> {
+pub(crate) async fn begun(context: &Context, deployment: Option<Deployment>) -> Result<Response, ApiError> {
     match deployment {
         Some(deployment) => {
             let told = told_deployment(context, &deployment).await?;
@@ -243,7 +243,7 @@ pub(crate) fn project_name(name: &str) -> Result<String, ApiError> {
     Err(ApiError::parameter("project", text))
 }
 
-pub(super) async fn find(context: &Context, name: &str) -> Result<ProjectWorld, ApiError> {
+pub(crate) async fn find(context: &Context, name: &str) -> Result<ProjectWorld, ApiError> {
     let found = context.store.project(name).await?;
     found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}")))
 }

@@ -219,7 +219,7 @@ pub(super) async fn remove(
 }
 
 /// A release that was deployed without a scope is not limited to the caller's hosts by itself.
-async fn require_own_hosts(
+pub(crate) async fn require_own_hosts(
     context: &Context,
     caller: &Caller,
     outline: &crate::services::deploy::Outline,

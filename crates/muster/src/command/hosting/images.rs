@@ -20,6 +20,12 @@ pub(crate) fn images(args: ImagesArgs, global: &Global) -> Result<(), Failure> {
             ImagesVerb::List { repository, output, connection } => {
                 list(&client(&connection, global)?, repository, output.format).await
             }
+            ImagesVerb::Check { project, output, connection } => {
+                super::image_updates::check(&client(&connection, global)?, &project, output.format).await
+            }
+            ImagesVerb::Update(args) => {
+                super::image_updates::update(&client(&args.connection, global)?, &args).await
+            }
             ImagesVerb::Rm { image, consent, connection } => {
                 let (client, name) = (client(&connection, global)?, safe(&image));
                 if agree(consent, &format!("Delete {name} from the registry."))? {

@@ -1,0 +1,38 @@
+//! Asking a host where an image tag points. The host asks its engine, which has the registry's mirrors, CA and credentials.
+
+use serde::{Deserialize, Serialize};
+
+use crate::desired::is_sha256;
+use crate::trim::{Trim, line};
+
+/// The feature in `hello` of a host that answers `image_check`.
+pub const FEATURE: &str = "image_check";
+/// Longest image name or error, in characters.
+const MAX_TEXT: usize = 1_000;
+
+/// Look a tag up in its registry, without pulling it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCheck {
+    /// The image with its tag.
+    pub image: String,
+}
+
+/// The answer: a digest or an error.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImageChecked {
+    /// The image that was asked about.
+    pub image: String,
+    /// The digest of its manifest or index.
+    pub digest: Option<String>,
+    /// Why there is none.
+    pub error: String,
+}
+
+impl Trim for ImageChecked {
+    fn trim(&mut self) {
+        line(&mut self.image, MAX_TEXT);
+        line(&mut self.error, MAX_TEXT);
+        self.digest.take_if(|it| !it.strip_prefix("sha256:").is_some_and(is_sha256));
+    }
+}

@@ -1,0 +1,190 @@
+//! Notices that an image tag has moved, and raises an alert or deploys it. A digest is deployed automatically at most once,
+//! so a rollback holds until the tag moves again.
+
+pub(crate) mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_proto::id::ProjectId;
+use host_proto::image_check::{FEATURE, ImageCheck};
+use host_proto::{Frame, ToAgent, ToServer};
+use model::alert::{Condition, Owner, Rule};
+use model::hosting::{ProjectWorld, Release, Service};
+use model::service::ANY_HOST;
+use model::service::image_update::{Action, Check, State, Tracked};
+use scheduler::Presence;
+use server_base::clock;
+use store::{AuditEntry, StoreError};
+use tokio::sync::mpsc;
+
+use crate::Context;
+use crate::live::Errand;
+use crate::services::Services;
+use crate::services::deploy::{DeployError, Outline};
+
+const TICK: Duration = Duration::from_secs(5);
+const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
+const ACTION: &str = "project.update-images";
+
+pub(crate) fn start(context: &Context) {
+    let services = context.services.clone();
+    server_base::alerts::watch(context, RULES, move || conditions(services.clone()));
+    let services = context.services.clone();
+    context.spawn(async move {
+        // The version of each project at which it asked for no updates, so that it is not loaded again.
+        let mut uninterested = BTreeMap::new();
+        loop {
+            tokio::time::sleep(TICK).await;
+            let before = std::mem::take(&mut uninterested);
+            for project in services.store.projects().await.unwrap_or_default() {
+                let is_known = before.get(&project.id) == Some(&project.version);
+                match if is_known { Ok(false) } else { services.update_images(&project.id).await } {
+                    Ok(false) => drop(uninterested.insert(project.id, project.version)),
+                    Ok(true) => {}
+                    Err(error) => tracing::warn!("cannot update the images of {}: {error}", project.name),
+                }
+            }
+        }
+    });
+}
+
+/// The services that are not stopped, with their current releases.
+fn tracked<'a>(world: &'a ProjectWorld, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
+    let current =
+        |it: &'a Service| Some((it, Tracked::new(world.releases.get(it.current.as_ref()?)?, checks)));
+    world.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
+}
+
+fn wants_updates(world: &ProjectWorld) -> bool {
+    world.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
+}
+
+fn message(outline: &Outline) -> String {
+    let lines: BTreeSet<_> = outline.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
+    Vec::from_iter(lines).join("; ")
+}
+
+impl Services {
+    /// Makes the checks and the deployment that are due. Returns whether the project wants any.
+    async fn update_images(&self, project: &ProjectId) -> Result<bool, DeployError> {
+        let Some(world) = self.store.project(project.as_str()).await?.filter(wants_updates) else {
+            return Ok(false);
+        };
+        let reconnects = world.hosts().into_iter().any(|it| self.live.presence(it) == Presence::Awaited);
+        if world.deployment.is_none() && !reconnects {
+            let checks = self.check_images(&world, |it| it.is_due(clock::now())).await?;
+            if let Some(outline) = self.automatic_update(&world, &checks).await? {
+                let entry =
+                    AuditEntry::of_system(clock::now(), ACTION, format!("project/{}", world.project.name));
+                self.begin_outlined(&outline, "image update", &message(&outline), &entry).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// The deployment that may begin without a person.
+    async fn automatic_update(
+        &self,
+        world: &ProjectWorld,
+        checks: &[Check],
+    ) -> Result<Option<Outline>, DeployError> {
+        let mut due = Vec::new();
+        for (service, tracked) in tracked(world, checks) {
+            let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
+            if tracked.release.spec.image_updates.action == Action::Deploy
+                && tracked.available().is_some()
+                && !self.store.releases(service.id.clone(), 1000).await?.iter().any(was_tried)
+            {
+                due.push((service, tracked));
+            }
+        }
+        if due.is_empty() {
+            return Ok(None);
+        }
+        let outline = self.plan_image_update(world, &due).await?;
+        Ok(Some(outline).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
+    }
+
+    /// Looks up the tags that are due, each once, and returns all checks of the project.
+    async fn check_images(
+        &self,
+        world: &ProjectWorld,
+        is_due: impl Fn(&Tracked<'_>) -> bool,
+    ) -> Result<Vec<Check>, StoreError> {
+        let (id, at) = (&world.project.id, clock::now());
+        let checks = self.store.image_checks(id.clone()).await?;
+        let (mut images, mut lookups) = (BTreeSet::new(), Vec::new());
+        for (service, tracked) in tracked(world, &checks) {
+            let image = tracked.release.spec.container.image.to_string();
+            if tracked.running().is_some() && is_due(&tracked) && images.insert(image.clone()) {
+                lookups.push(async move {
+                    Check { found: self.look_up(world, service, &image).await, image, at }
+                });
+            }
+        }
+        for check in futures_util::future::join_all(lookups).await {
+            self.store.put_image_check(id.clone(), check).await?;
+            self.hub.projects_changed([world.project.name.clone()]);
+        }
+        self.store.image_checks(id.clone()).await
+    }
+
+    /// Asks a host of the service, which has the credential for its image.
+    async fn look_up(&self, world: &ProjectWorld, service: &Service, image: &str) -> Result<String, String> {
+        let replica =
+            world.replicas_of(&service.id).find(|it| it.stays() && self.live.supports(&it.host_id, FEATURE));
+        let replica = replica.ok_or("its hosts are offline, or their agents need an upgrade")?;
+        let request = Frame::plain(ToAgent::ImageCheck(ImageCheck { image: image.to_owned() }));
+        let (sender, mut answers) = mpsc::channel(256);
+        self.live.errand(&replica.host_id, Errand::Ask(Box::new(request), Some(sender)));
+        let answer = async {
+            loop {
+                match answers.recv().await? {
+                    ToServer::ImageChecked(it) if it.image == image => {
+                        return Some(it.digest.ok_or(it.error));
+                    }
+                    _ => {}
+                }
+            }
+        };
+        tokio::time::timeout(ANSWER_WITHIN, answer).await.ok().flatten().ok_or("its host did not answer")?
+    }
+}
+
+async fn conditions(services: Arc<Services>) -> Result<Vec<Condition>, StoreError> {
+    let mut found = Vec::new();
+    for project in services.store.projects().await? {
+        let Some(world) = services.store.project(project.id.as_str()).await?.filter(wants_updates) else {
+            continue;
+        };
+        let checks = services.store.image_checks(project.id).await?;
+        let is_changing = world.deployment.is_some()
+            || matches!(services.automatic_update(&world, &checks).await, Ok(Some(_)));
+        for (service, tracked) in tracked(&world, &checks) {
+            let (name, spec) = (&project.name, &tracked.release.spec);
+            let subject = format!("{name}/{}", service.name);
+            let condition = |rule, what| {
+                let image = spec.container.image.short();
+                let summary =
+                    format!("The tag {image} of service {subject} {what}; see muster images check {name}");
+                Condition::new(rule, &subject, Owner::Project(name.clone()), summary)
+            };
+            match if is_changing { State::Unchecked } else { tracked.state() } {
+                _ if spec.image_updates.action == Action::Off => {}
+                State::Current => {}
+                State::Available => found.push(condition(Rule::ImageOutdated, "has moved")),
+                State::Unchecked => {
+                    found.extend(RULES.iter().map(|rule| Condition::unknown(*rule, &subject)))
+                }
+                State::Failed | State::Untracked => {
+                    found.push(condition(Rule::ImageCheckFailed, "cannot be checked"));
+                    found.push(Condition::unknown(Rule::ImageOutdated, &subject));
+                }
+            }
+        }
+    }
+    Ok(found)
+}
