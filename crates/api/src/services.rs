@@ -4,6 +4,7 @@ pub mod canary;
 pub mod git;
 pub mod image_updates;
 pub mod source;
+pub mod telemetry;
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{At, shown};
 
-const SERVICE_KEYS: [&str; 12] = [
+const SERVICE_KEYS: [&str; 13] = [
     "singleton",
     "share_volumes",
     "wait_for_server",
@@ -23,6 +23,7 @@ const SERVICE_KEYS: [&str; 12] = [
     "jobs",
     "canary",
     "image_updates",
+    "telemetry",
 ];
 
 /// Whether paths of hosts are allowed; read before mounts are.
@@ -33,11 +34,15 @@ pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) ->
 
 /// `x-muster:` at the top.
 pub(super) fn top(at: &At, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
-        if key != "allow_host_paths" && key != "build" {
-            unsupported(&value, &key, &[], &["allow_host_paths", "build"], problems);
-        }
+    const KEYS: [&str; 3] = ["allow_host_paths", "build", "telemetry"];
+    for (key, value) in at.entries(problems).into_iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
+        unsupported(&value, &key, &[], &KEYS, problems);
     }
+}
+
+/// `x-muster.telemetry` of the project or of a service, if it is set.
+pub(super) fn telemetry(owner: &At, problems: &mut Problems<'_>) -> Option<bool> {
+    owner.get("x-muster")?.get("telemetry").filter(|it| !it.is_null())?.boolean(problems)
 }
 
 /// `x-muster:` of a service.
@@ -67,7 +72,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "health" => {
                 draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
             }
-            "allow_host_paths" | "domains" | "jobs" | "canary" | "image_updates" => {}
+            "allow_host_paths" | "domains" | "jobs" | "canary" | "image_updates" | "telemetry" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::service::is_name;
+use model::service::{TelemetryRole, is_name};
 
 use super::environment::EnvFiles;
 use super::problem::Problems;
@@ -56,8 +56,11 @@ pub(super) fn project(
     super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut known, problems);
     let mut project = check::project(name?, services, known, problems)?;
     project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
+    let telemetry = muster::telemetry(&root, problems).unwrap_or(false);
     for service in &mut project.services {
         let at = sections.services.as_ref()?.get(&service.name)?;
+        service.spec.container.telemetry =
+            muster::telemetry(&at, problems).unwrap_or(telemetry).then_some(TelemetryRole::Source);
         service.build = build::read(&at, sections.secrets.as_ref(), &context, problems);
         let default_name = format!("{}-{}", project.name, service.name).to_ascii_lowercase().parse();
         if let (Some(Build { has_image: false, .. }), Ok(image)) = (&service.build, default_name) {

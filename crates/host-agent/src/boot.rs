@@ -81,7 +81,7 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
     netd::serve(
         netd::Options {
             mesh: identity.mesh(&joined, options.refused_marker()),
-            access_log: Some(options.data_dir.join("access.log")),
+            access_log: Some(options.access_log()),
             ..netd::Options::new(socket, config)
         },
         shutdown,

@@ -68,6 +68,7 @@ async fn engine(options: &Options) -> Result<EngineInfo, String> {
         files: FilePlaces { files: options.files(), secrets: options.secrets() },
         allow_host_paths: Vec::new(),
         host_access_file: None,
+        program: None,
     };
     let info = async { Engine::connect(options).await?.info().await };
     info.await.map_err(|trouble| trouble.text)

@@ -159,6 +159,7 @@ async fn engine(options: &Options, host: &HostId) -> Result<Arc<Engine>, LeaveEr
         files: FilePlaces { files: options.files(), secrets: options.secrets() },
         allow_host_paths: Vec::new(),
         host_access_file: None,
+        program: None,
     });
     Ok(Arc::new(engine.await.map_err(failed("the container engine"))?))
 }

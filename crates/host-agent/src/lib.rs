@@ -24,6 +24,7 @@ mod logs;
 mod machine;
 mod net;
 pub mod options;
+mod otlp;
 mod registry;
 mod report;
 pub mod run;

@@ -144,7 +144,7 @@ impl Logs {
 }
 
 /// The container of a replica, as it was seen last.
-fn container_of(seen: &Snapshot, replica: &ReplicaId) -> Option<String> {
+pub(crate) fn container_of(seen: &Snapshot, replica: &ReplicaId) -> Option<String> {
     let replicas = seen.replicas.as_deref().unwrap_or_default();
     replicas.iter().find(|report| report.replica_id == *replica)?.container_id.clone()
 }

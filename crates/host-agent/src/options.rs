@@ -58,6 +58,11 @@ pub struct Setting {
 }
 
 impl Options {
+    /// The ingress's access log.
+    pub(crate) fn access_log(&self) -> PathBuf {
+        self.data_dir.join("access.log")
+    }
+
     /// What the flags of `muster agent` set: with these another of its commands is about the same agent.
     pub fn settings(&self) -> Vec<Setting> {
         let usual = Self::default();

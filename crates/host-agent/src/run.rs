@@ -191,6 +191,7 @@ impl Start {
         });
         let others = [
             tokio::spawn(worker.run(worker_inbox)),
+            tokio::spawn(crate::otlp::run(options.clone(), parts.clone())),
             tokio::spawn(Logs::new(parts).run(asked)),
             tokio::spawn(telemetry.run()),
             tokio::spawn(domains.run()),

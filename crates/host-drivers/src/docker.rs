@@ -52,6 +52,8 @@ pub struct EngineOptions {
     pub allow_host_paths: Vec<PathBuf>,
     /// The file whose existence permits host access; never permitted when absent.
     pub host_access_file: Option<PathBuf>,
+    /// The `muster` binary, which supervises the projects' Collectors.
+    pub program: Option<PathBuf>,
 }
 
 impl EngineOptions {

@@ -41,6 +41,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         virtualization: virtualization(),
         ingress: true,
         wait_for_server: true,
+        telemetry: true,
     }
 }
 

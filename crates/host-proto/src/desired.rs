@@ -10,6 +10,7 @@ mod replica;
 mod rules;
 mod section;
 mod takeover;
+pub mod telemetry;
 mod volume;
 
 use std::collections::BTreeMap;

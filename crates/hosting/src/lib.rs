@@ -16,6 +16,7 @@ mod registry;
 mod services;
 mod streams;
 mod tasks;
+mod telemetry;
 mod upgrades;
 mod volumes;
 
@@ -50,6 +51,7 @@ pub fn api() -> OpenApiRouter<Context> {
         .merge(streams::router())
         .merge(registry::router())
         .merge(jobs::router())
+        .merge(telemetry::router())
         .merge(image_updates::routes::router())
         .merge(tasks::routes::router())
         .merge(builds::router())

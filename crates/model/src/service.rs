@@ -167,6 +167,22 @@ pub struct ContainerSpec {
     /// Content of its relative bind mounts, by [`bind::subpath`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uploads: BTreeMap<String, bind::Archive>,
+    /// Its part in the project's telemetry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub telemetry: Option<TelemetryRole>,
+}
+
+/// A service's part in `x-muster.telemetry`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TelemetryRole {
+    /// Its logs and requests are exported.
+    Source,
+    /// The global service that the server adds. It runs on the hosts that have a source.
+    Collector {
+        /// The server's OpAMP port, which may be on the same host.
+        opamp_port: u16,
+    },
 }
 
 /// Why a stored document is not read.
@@ -233,6 +249,11 @@ impl ServiceSpec {
         if exclusive { Order::StopFirst } else { Order::StartFirst }
     }
 
+    /// Whether it is its project's Collector.
+    pub const fn is_collector(&self) -> bool {
+        matches!(self.container.telemetry, Some(TelemetryRole::Collector { .. }))
+    }
+
     /// Whether exit code 0 means that a replica has completed. A server that exits has not.
     pub fn can_complete(&self) -> bool {
         self.one_shot || (self.container.restart != Restart::Always && self.ports.is_empty())
@@ -278,6 +299,7 @@ impl ContainerSpec {
             init: true,
             engine: EngineOverrides::default(),
             uploads: BTreeMap::new(),
+            telemetry: None,
         }
     }
 

@@ -35,6 +35,7 @@ pub(crate) mod sign_in;
 pub(crate) mod sources;
 pub(crate) mod streams;
 pub(crate) mod supervisor;
+pub(crate) mod telemetry;
 pub(crate) mod volumes;
 pub(crate) mod webhooks;
 
@@ -151,6 +152,8 @@ pub(crate) enum Command {
     Projects(ProjectsArgs),
     /// Deploy projects and roll out configurations from Git
     Sources(sources::SourcesArgs),
+    /// Set where projects with x-muster.telemetry send their logs, metrics and traces
+    Telemetry(telemetry::TelemetryArgs),
     /// Inspect, scale, roll back and remove services
     Services(ServicesArgs),
     /// List replicas

@@ -73,6 +73,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Cluster(args) => command::cluster(args, global),
         Command::Alerts(args) => command::alerts(args, global),
         Command::Sources(args) => command::hosting::sources(args, global),
+        Command::Telemetry(args) => command::hosting::telemetry(args, global),
         Command::Webhooks(args) => command::webhooks(args, global),
         Command::Supervisor(args) => command::supervisor(args, global),
         Command::Users(args) => command::users(args, global),

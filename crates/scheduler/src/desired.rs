@@ -130,6 +130,7 @@ fn add_project(
     for replica in &running {
         let Some(release) = project.release_of(replica) else { continue };
         let Some(service) = project.services.iter().find(|it| it.id == replica.service_id) else { continue };
+        state.firewall.extend(crate::telemetry::server_rules(replica, release));
         let mut built = replicas::replica(project, service, release, replica, world.host);
         if world.host.mode == HostMode::Maintenance
             && built.spec.desired == DesiredRun::Running

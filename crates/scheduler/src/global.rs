@@ -20,7 +20,13 @@ pub fn slots(world: &ProjectWorld, service: &Service, release: &Release, hosts: 
     }
     let mut slots = Slots::new();
     let mut vacant = Vec::new();
-    for view in hosts.iter().filter(|view| matches_placement(release, view)) {
+    let is_needed = |view: &&HostView| {
+        !release.spec.is_collector() || crate::telemetry::needs_collector(world, &view.host.id)
+    };
+    if release.spec.is_collector() && !hosts.iter().any(|it| is_needed(&it)) {
+        return slots;
+    }
+    for view in hosts.iter().filter(is_needed).filter(|view| matches_placement(release, view)) {
         let here = world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
         match here.map(|it| it.number).filter(|number| !slots.contains_key(number)).min() {
             Some(number) => drop(slots.insert(number, Some(view.host.id.clone()))),

@@ -32,6 +32,7 @@ pub mod spread;
 pub mod stable;
 pub mod step;
 pub mod storage;
+pub mod telemetry;
 pub mod words;
 pub mod world;
 

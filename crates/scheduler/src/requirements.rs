@@ -13,7 +13,8 @@ pub(crate) fn unmet(world: &ProjectWorld, release: &Release, view: &HostView) ->
     let permits = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
     let unroutable = !spec.domains.is_empty() && !view.host.facts.ingress;
     let ungated = spec.container.wait_for_server && !view.host.facts.wait_for_server;
-    if unroutable || ungated || (permits.is_none() && needs_newer_agent(spec, view)) {
+    let unobserved = spec.container.telemetry.is_some() && !view.host.facts.telemetry;
+    if unroutable || ungated || unobserved || (permits.is_none() && needs_newer_agent(spec, view)) {
         return Some(Refusal::AgentOutdated);
     }
     let mut needs = spec.needed_host_access();

@@ -105,6 +105,7 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
         ("labels", before.labels != after.labels),
         ("restart policy", before.restart != after.restart),
         ("wait_for_server", before.wait_for_server != after.wait_for_server),
+        ("telemetry", before.telemetry != after.telemetry),
         ("stop", before.stop != after.stop),
         ("security", before.security != after.security),
         ("logging", before.logging != after.logging),

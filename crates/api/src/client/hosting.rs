@@ -13,6 +13,7 @@ use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
 use crate::services::image_updates::{ImageUpdateList, UpdateImages};
 use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
+use crate::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
     Rollback, Scale, SecretList, Service, ServiceList, SetRegistry, SetSecret,
@@ -285,6 +286,16 @@ impl Client {
     /// `POST /projects/{project}/image-updates`.
     pub async fn update_images(&self, project: &str, update: &UpdateImages) -> Begun {
         self.begun((Method::POST, &(project_path(project) + "/image-updates")), Some(update)).await
+    }
+
+    /// `GET /app-telemetry`.
+    pub async fn app_telemetry(&self) -> Result<AppTelemetry, ClientError> {
+        self.get("/app-telemetry").await
+    }
+
+    /// `PATCH /app-telemetry`.
+    pub async fn set_app_telemetry(&self, change: &SetAppTelemetry) -> Result<AppTelemetry, ClientError> {
+        self.send(Method::PATCH, "/app-telemetry", Some(change)).await
     }
 
     /// `GET /services`.

@@ -87,6 +87,7 @@ fn facts(name: &str) -> Facts {
         virtualization: "kvm".to_owned(),
         ingress: false,
         wait_for_server: false,
+        telemetry: false,
         ..Facts::default()
     }
 }

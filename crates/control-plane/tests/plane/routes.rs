@@ -231,6 +231,8 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("GET", "/projects/{project}/image-updates", Viewer, none.clone()),
         ("POST", "/projects/{project}/image-updates", Operator, json!({ "digests": {} })),
         ("POST", "/projects/{project}/image-updates/check", Operator, json!({})),
+        ("GET", "/app-telemetry", Viewer, none.clone()),
+        ("PATCH", "/app-telemetry", Admin, json!({})),
         ("GET", "/deployments", Viewer, none.clone()),
         ("GET", "/deployments/{id}", Viewer, none.clone()),
         ("POST", "/deployments/{id}/abort", Operator, json!({})),

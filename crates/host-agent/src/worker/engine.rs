@@ -52,6 +52,7 @@ impl Engines {
             files: places.clone(),
             allow_host_paths: options.allow_host_paths.clone(),
             host_access_file: Some(options.host_access_file()),
+            program: options.program.clone().or_else(|| std::env::current_exe().ok()),
         };
         let uploads = Uploads::new(Arc::new(crate::blobs::ServerBlobs(options.identity.clone())));
         Self {

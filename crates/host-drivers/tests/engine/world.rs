@@ -49,6 +49,7 @@ impl World {
             files: files.clone(),
             allow_host_paths: vec!["/usr/share".into()],
             host_access_file: None,
+            program: None,
         };
         let engine = Arc::new(Engine::connect(options).await.unwrap());
         let hands =

@@ -27,6 +27,7 @@ async fn connect(fake: &Fake) -> Result<Arc<Engine>, Trouble> {
         files,
         allow_host_paths: Vec::new(),
         host_access_file: None,
+        program: None,
     };
     Engine::connect(options).await.map(Arc::new)
 }

@@ -1,5 +1,6 @@
 //! The HTTP ingress of a desired state: listeners, routes by domain, and certificate orders.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -27,6 +28,9 @@ pub struct Ingress {
     pub acme_thumbprint: String,
     /// The routes.
     pub routes: Vec<HttpRoute>,
+    /// The services whose requests go to a Collector, as `project/service`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub exports: BTreeMap<String, super::telemetry::RequestExport>,
     /// Certificates to obtain. Only the primary ingress host gets this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme: Option<Acme>,

@@ -113,6 +113,9 @@ pub struct ReplicaSpec {
     /// After a boot, it starts only once a fresh state lists it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_server: bool,
+    /// Its part in its project's telemetry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub telemetry: Option<super::telemetry::Telemetry>,
 }
 
 fn yes() -> bool {

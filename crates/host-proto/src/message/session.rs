@@ -135,6 +135,9 @@ pub struct Facts {
     /// Whether the agent honours a replica's `wait_for_server`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_server: bool,
+    /// Whether the agent honours a replica's `telemetry` and the ingress's `exports`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub telemetry: bool,
 }
 
 /// A file system.

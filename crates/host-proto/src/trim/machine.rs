@@ -25,6 +25,7 @@ impl Trim for Facts {
             virtualization,
             ingress: _,
             wait_for_server: _,
+            telemetry: _,
         } = self;
         [kernel, arch, virtualization].into_iter().for_each(|text| line(text, WORD));
         [hostname, os_release].into_iter().for_each(|text| line(text, NAME));

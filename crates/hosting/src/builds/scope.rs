@@ -20,6 +20,7 @@ impl Context {
         body: &DeployRequest,
     ) -> Result<(Wish, Vec<Needed>), DeployError> {
         let (mut wish, needed) = self.services.read_with_builds(caller.scope(), project, body).await?;
+        self.add_collector(&mut wish, caller.scope().is_some()).await?;
         let Some(scope) = caller.scope() else { return Ok((wish, needed)) };
         let mut refusals = confine(self, scope, project, &mut wish.compose).await?;
         refusals.extend(

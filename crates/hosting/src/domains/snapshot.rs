@@ -113,17 +113,17 @@ impl Snapshot {
     }
 
     pub(super) fn serves_the_same(&self, other: &Self) -> bool {
+        let exports = |it: &Self| scheduler::telemetry::exports(&it.rows.domains.projects, None, own_address);
         (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
             == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
             && self.rows.rules == other.rows.rules
+            && exports(self) == exports(other)
             && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
     }
 
     /// Adds routes and certificates to the desired state of an ingress host.
     pub(crate) fn fill(&self, host: &HostId, sealer: &Sealer, topology: &Topology, state: &mut DesiredState) {
-        if !self.hosts.iter().any(|it| it.id == *host) {
-            return;
-        }
+        let Some(own) = self.hosts.iter().find(|it| it.id == *host) else { return };
         let settings = &self.rows.settings;
         // A host that has just reconnected may still be offline in this snapshot.
         let is_up = |other: &HostId| other == host || self.is_reachable(other);
@@ -139,6 +139,7 @@ impl Snapshot {
                 routes.into_iter().map(|(_, route)| route).collect(),
                 &self.rows.rules,
             ),
+            exports: scheduler::telemetry::exports(&self.rows.domains.projects, Some(own), address),
             acme: self.acme(host, sealer),
         };
         state

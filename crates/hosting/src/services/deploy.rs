@@ -19,6 +19,7 @@ mod room;
 mod size;
 mod source;
 mod storage;
+mod telemetry;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -61,7 +61,7 @@ impl ProjectWorld {
         }
         let hosts: BTreeSet<_> =
             self.replicas_of(&release.service_id).filter(|it| it.stays()).map(|it| &it.host_id).collect();
-        u32::try_from(hosts.len()).unwrap_or(u32::MAX).max(1)
+        u32::try_from(hosts.len()).unwrap_or(u32::MAX).max(u32::from(!release.spec.is_collector()))
     }
 
     /// Whether a replica has run to completion.

@@ -37,6 +37,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "volumes",
             "domains",
             "ingress",
+            "telemetry",
             "secrets",
             "images",
             "registries",

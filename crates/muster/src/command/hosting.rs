@@ -22,6 +22,7 @@ mod services;
 mod sources;
 mod streams;
 mod tasks;
+mod telemetry;
 mod uploads;
 mod volumes;
 
@@ -45,6 +46,7 @@ pub(crate) use secrets::{read_secret, secrets};
 pub(crate) use services::{ps, services};
 pub(crate) use sources::sources;
 pub(crate) use streams::{exec, port_forward};
+pub(crate) use telemetry::telemetry;
 pub(crate) use volumes::volumes;
 
 use crate::cli::Attending;

@@ -96,7 +96,9 @@ pub(super) fn replica(
         inherited_volumes: crate::anonymous::inherited(project, service, replica),
         sole_writer: crate::storage::sole_writer(project, service, release, replica),
         wait_for_server: container.wait_for_server,
+        telemetry: None,
     };
+    crate::telemetry::extend(&mut spec, release, host);
     spec.labels.extend(compose_labels(project, service, replica));
     for name in container.engine.joined_services() {
         join(project, host, name, &mut spec);

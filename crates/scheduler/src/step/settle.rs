@@ -151,6 +151,10 @@ fn running(world: &ProjectWorld, hosts: &[HostView], failed: &Failures, now: Uni
     let mut all = true;
     for item in &deployment.items {
         let mut there = is_there(world, hosts, item, item.to.as_ref());
+        if item.to.as_ref().and_then(|id| world.releases.get(id)).is_some_and(|it| it.spec.is_collector()) {
+            // Its hosts are known only once the other services are placed.
+            there &= deployment.items.iter().all(|it| is_there(world, hosts, it, it.to.as_ref()));
+        }
         let waits = || {
             let of = |until: Option<UnixMillis>, what| until.map(|until| (until, what));
             of(opening(world, hosts, &item.service_id, now), "its ports to be open")

@@ -5,6 +5,7 @@ use super::Rule::{self, ByProject, Filtered, Open, Own, Unscoped};
 
 pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("PUT", "/agent-binaries/{sha256}", Unscoped),
+    ("GET PATCH", "/app-telemetry", Unscoped),
     ("POST", "/backup-key/export", Unscoped),
     ("PUT DELETE", "/backup-schedules", ByProject),
     ("GET", "/backup-targets", Filtered),

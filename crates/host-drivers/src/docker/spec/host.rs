@@ -8,6 +8,7 @@ use bollard::models::{
     MountVolumeOptions, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
 use host_proto::DesiredState;
+use host_proto::desired::telemetry::{PROGRAM, Telemetry};
 use host_proto::desired::{self, MountSource, ReplicaSpec, Resources, Volume, VolumeKind};
 
 use super::{Networks, signed};
@@ -26,6 +27,7 @@ pub(super) fn config(
         .iter()
         .map(|one| mount(options, desired, one, host_access))
         .chain(crate::files::start_gate::mount(&options.files, spec).map(Ok))
+        .chain(supervisor(options, spec).map(Ok))
         .collect::<Result<Vec<_>, _>>()?;
     let security = &spec.security;
     let names = Names::of(desired, spec, networks);
@@ -167,6 +169,13 @@ fn mount(
             Mount { bind_options, ..bind(base, host_path(options, mount, path, host_access)?) }
         }
     })
+}
+
+/// A Collector runs under this host's own binary. That is public and mounted read-only, so it needs no host access.
+fn supervisor(options: &EngineOptions, spec: &ReplicaSpec) -> Option<Mount> {
+    let program = options.program.as_ref().filter(|_| spec.telemetry == Some(Telemetry::Collector))?;
+    let base = Mount { target: Some(PROGRAM.to_owned()), read_only: Some(true), ..Mount::default() };
+    Some(bind(base, program.to_string_lossy().into_owned()))
 }
 
 /// The engine chooses the propagation: private, except for a source that contains its own data directory.

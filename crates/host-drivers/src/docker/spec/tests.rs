@@ -12,6 +12,7 @@ fn options() -> EngineOptions {
         files: FilePlaces { files: "/var/lib/5050/files".into(), secrets: "/run/5050/secrets".into() },
         allow_host_paths: vec!["/usr".into()],
         host_access_file: None,
+        program: None,
     }
 }
 

@@ -302,6 +302,7 @@ impl Outline {
                 self.warnings.extend(kept_options(world, planned));
             }
         }
+        self.place_collector();
         if used.len() > 1 {
             let isolated = hosts.iter().filter(|it| it.mesh_failed || it.host.facts.wg.is_none());
             for name in isolated.map(|it| &it.host.name).filter(|name| used.contains(*name)) {

@@ -1,0 +1,130 @@
+//! Follows the output of replicas that have telemetry. While their Collector is away, the engine's log is the buffer.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_drivers::docker::Engine;
+use host_drivers::docker::logs::{Filter, Followed, Follower};
+use host_proto::desired::ReplicaSpec;
+use host_proto::desired::telemetry::Telemetry;
+use host_proto::message::LogLine;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{Resource, attributes, export, nanos, resource_logs};
+use crate::handles::Snapshot;
+use crate::logs::Parts;
+
+/// How long a batch gathers lines, and waits before it is sent again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The engine splits lines at 16 KiB, so this also bounds a request's size.
+const MAX_BATCH: usize = 200;
+
+/// `cursors` has the time of each container's last delivered line, so that a restarted agent goes on from there.
+pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
+    let (mut tasks, mut followed) = (JoinSet::new(), BTreeSet::new());
+    loop {
+        tokio::select! {
+            Ok(()) = parts.seen.changed() => {}
+            Ok(()) = parts.engine.changed() => (tasks, followed) = Default::default(),
+            else => return,
+        }
+        while let Some(Ok(container)) = tasks.try_join_next() {
+            followed.remove(&container);
+        }
+        let Some(engine) = parts.engine.borrow().clone() else { continue };
+        let seen = parts.seen.borrow();
+        for spec in seen.desired.iter().flat_map(|it| &it.replicas) {
+            let Some(Telemetry::Source { resource }) = &spec.telemetry else { continue };
+            let Some(container) = crate::logs::container_of(&seen, &spec.replica_id) else { continue };
+            if followed.insert(container.clone()) {
+                let _ = std::fs::create_dir_all(&cursors);
+                let source = Source {
+                    cursor: cursors.join(&container),
+                    container,
+                    spec: spec.clone(),
+                    resource: resource.clone(),
+                    seen: parts.seen.clone(),
+                };
+                tasks.spawn(source.follow(engine.clone()));
+            }
+        }
+    }
+}
+
+struct Source {
+    container: String,
+    cursor: PathBuf,
+    spec: ReplicaSpec,
+    resource: Resource,
+    seen: watch::Receiver<Snapshot>,
+}
+
+impl Source {
+    /// Returns the container's ID when it is gone.
+    async fn follow(self, engine: Arc<Engine>) -> String {
+        let stored = std::fs::read_to_string(&self.cursor).ok().and_then(|it| it.parse().ok());
+        // A reboot clears the cursors.
+        let begin = (u32::MAX, stored.or_else(boot_time_us));
+        let mut follower = Follower::new(
+            engine,
+            self.spec.replica_id.clone(),
+            self.container.clone(),
+            begin,
+            Filter::default(),
+        );
+        while let Followed::Line(first) = follower.next().await {
+            let (mut lines, until) = (vec![first], Instant::now() + PAUSE);
+            while lines.len() < MAX_BATCH
+                && let Ok(Followed::Line(line)) = timeout_at(until, follower.next()).await
+            {
+                lines.push(line);
+            }
+            let records: Vec<_> = lines.iter().map(record).collect();
+            let body =
+                json!({ "resourceLogs": [resource_logs(&self.resource, "muster.container", &records)] });
+            while !export(&self.collectors(), "logs", &body).await && self.exists() {
+                sleep(PAUSE).await;
+            }
+            let next = lines.iter().map(|it| it.ts_us + 1).max().unwrap_or_default();
+            let _ = std::fs::write(&self.cursor, next.to_string());
+        }
+        let _ = std::fs::remove_file(&self.cursor);
+        self.container
+    }
+
+    fn exists(&self) -> bool {
+        self.seen
+            .borrow()
+            .desired
+            .iter()
+            .flat_map(|it| &it.replicas)
+            .any(|it| it.replica_id == self.spec.replica_id)
+    }
+
+    fn collectors(&self) -> Vec<Ipv4Addr> {
+        let seen = self.seen.borrow();
+        let all = seen.desired.iter().flat_map(|it| &it.replicas);
+        let own =
+            all.filter(|it| it.project == self.spec.project && it.telemetry == Some(Telemetry::Collector));
+        own.filter_map(|it| Some(it.networks.first()?.ip)).collect()
+    }
+}
+
+fn record(line: &LogLine) -> Value {
+    let body = line
+        .b64
+        .as_ref()
+        .map_or_else(|| json!({ "stringValue": line.text }), |it| json!({ "bytesValue": it }));
+    json!({ "timeUnixNano": nanos(line.ts_us), "body": body, "attributes": attributes(&json!({ "log.iostream": line.stream })) })
+}
+
+fn boot_time_us() -> Option<u64> {
+    let stat = std::fs::read_to_string("/proc/stat").ok()?;
+    stat.lines().find_map(|it| it.strip_prefix("btime ")?.parse::<u64>().ok()?.checked_mul(1_000_000))
+}

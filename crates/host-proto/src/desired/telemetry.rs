@@ -1,0 +1,38 @@
+//! What a host needs to send a project's logs and request metrics to that project's Collector.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+
+/// The Collector's port for OTLP over HTTP.
+pub const OTLP_HTTP_PORT: u16 = 4318;
+/// Where a Collector's container has the host's `muster` binary.
+pub const PROGRAM: &str = "/.muster";
+
+/// A replica's part in its project's telemetry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "role", rename_all = "snake_case")]
+pub enum Telemetry {
+    /// Its output goes to the project's Collector on the same host.
+    Source {
+        /// The attributes of its resource.
+        resource: BTreeMap<String, String>,
+    },
+    /// It is that Collector.
+    Collector,
+    /// A later version's role.
+    #[serde(other)]
+    Unknown,
+}
+
+/// Where an ingress host reports the requests for a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestExport {
+    /// The project's Collectors, in the order in which they are tried.
+    pub collectors: Vec<Ipv4Addr>,
+    /// The attributes of the service's resource.
+    pub resource: BTreeMap<String, String>,
+    /// The release number of each backend.
+    pub releases: BTreeMap<IpAddr, u32>,
+}
