@@ -1,9 +1,8 @@
-// Audit entries as sentences, and search across pages.
-import { afterEach, expect, test, vi } from 'vitest';
-import { readActivity, sentenceOf } from './activity';
-import { audit, type AuditItem } from './audit';
+// Audit entries as sentences, and search by their words.
+import { expect, test } from 'vitest';
+import { searchOf, sentenceOf } from './activity';
+import type { AuditItem } from './audit';
 
-afterEach(() => vi.restoreAllMocks());
 const item = (action: string, object: string, after: unknown, before: unknown = null): AuditItem => ({ id: object, at: '', actor: { kind: 'user', name: 'olga' }, address: '', action, object, before, after });
 
 test('a sentence has the facts that matter, and no hash or empty value', () => {
@@ -16,8 +15,6 @@ test('a sentence has the facts that matter, and no hash or empty value', () => {
   ].map(said)).toEqual(['project shop.', 'an agent binary.', 'API token ci: role operator.', 'host eu-1: mode from cordoned to normal.']);
 });
 
-test('a search that stops early says how far it read, and can continue', async () => {
-  const page = Array.from({ length: 500 }, (_, at) => item('project.deploy', at === 0 ? 'project/shop' : 'project/blog', null));
-  vi.spyOn(audit, 'list').mockResolvedValue({ items: page, total: 9000, next_cursor: 'more' });
-  expect(await readActivity({}, 'SHOP deployed')).toMatchObject({ total: 10, searched: 5000, cursor: 'more' });
+test('a word of a sentence also searches for its actions', () => {
+  expect(['', ' shop  Deployed', 'signed', 'x|y'].map(searchOf)).toEqual(['', 'shop Deployed|project.deploy', 'signed|session.begin|session.end', 'x y']);
 });

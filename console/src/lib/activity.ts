@@ -1,9 +1,9 @@
-// Audit entries as sentences, and free-text search over them. The API filters only by exact fields, so search reads pages of entries.
+// Audit entries as sentences, and free-text search over them.
 import { api } from './api';
 import { assignments } from './assignments';
-import { actionWords, audit, objectWords, type AuditItem } from './audit';
+import { ACTIONS, actionSentence, audit, objectWords, type AuditItem } from './audit';
 import { configHref, deploymentHref } from './router.svelte';
-import { bytes, count, plain } from './text';
+import { bytes, count, plain, shortDigests } from './text';
 
 /** Names for objects that the log knows only by ID, such as "assignment/7". */
 export type Names = Record<string, string>;
@@ -57,7 +57,7 @@ export const factsOf = (change: Change): string => factList(change).filter(Boole
 export function sentenceOf(item: AuditItem, names: Names = {}): Sentence {
   const [old, now] = [fieldsOf(item.before), fieldsOf(item.after)];
   const facts = factsOf(item);
-  const sentence: Sentence = { object: objectOf(item, { ...old, ...now }, names), rest: facts ? `: ${facts}.` : '.' };
+  const sentence: Sentence = { object: shortDigests(objectOf(item, { ...old, ...now }, names)), rest: facts ? `: ${shortDigests(facts)}.` : '.' };
   const config = item.action === 'config.revise' ? item.object.slice('config/'.length) : item.action === 'assignment.set-revision' && names[item.object];
   if (config && !config.includes('/') && typeof now.revision === 'number' && typeof old.revision === 'number') {
     sentence.link = { name: 'View diff', href: `${configHref(config, now.revision)}?against=${old.revision}` };
@@ -65,17 +65,13 @@ export function sentenceOf(item: AuditItem, names: Names = {}): Sentence {
   return sentence;
 }
 
-function isMatch(item: AuditItem, words: string[], names: Names): boolean {
-  const { object, rest } = sentenceOf(item, names);
-  const text = [item.actor.name, actionWords(item.action), object, rest, item.action, item.object, plain(item.before), plain(item.after)].join(' ').toLowerCase();
-  return words.every((word) => text.includes(word));
+/** The API's `q`. The log stores "project.deploy" where a sentence says "deployed", so a word also names the actions that are worded with it. */
+export function searchOf(text: string): string {
+  const worded = (word: string): string[] => ACTIONS.filter((action) => !action.includes(word) && actionSentence(action).toLowerCase().split(' ').some((said) => (word.length > 2 ? said.startsWith(word) : said === word)));
+  return text.split(/[\s|]+/).filter(Boolean).map((word) => [word, ...worded(word.toLowerCase())].join('|')).join(' ');
 }
 
 const MOST_AGENTS = 20;
-const PAGE = 500;
-/** One search reads at most this many pages; its cursor continues from there. */
-const MOST_PAGES = 10;
-const ENOUGH = 100;
 
 async function agentNames(items: AuditItem[]): Promise<Names> {
   const uids = [...new Set(items.map(({ object }) => object).filter((object) => object.startsWith('agent/')))].slice(0, MOST_AGENTS).map((object) => object.slice('agent/'.length));
@@ -83,18 +79,9 @@ async function agentNames(items: AuditItem[]): Promise<Names> {
   return Object.fromEntries(found.flat().map(({ instance_uid, name, host }) => [`agent/${instance_uid}`, [name, host].filter(Boolean).join(' on ')]));
 }
 
-/** A page of events. With `text`, `total` counts the matches among the `searched` entries. */
-export async function readActivity(filter: Record<string, string>, text: string) {
-  const known = await assignments.list({ limit: '500' }).then((page) => page.items, () => []);
-  const names: Names = Object.fromEntries(known.map(({ id, config }) => [`assignment/${id}`, config]));
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  const items: AuditItem[] = [];
-  let [cursor, total, searched] = [filter.cursor ?? '', 0, 0];
-  do {
-    const page = await audit.list({ ...filter, cursor, limit: words.length > 0 ? String(PAGE) : '' });
-    Object.assign(names, await agentNames(page.items.filter(({ object }) => !names[object])));
-    items.push(...page.items.filter((item) => isMatch(item, words, names)));
-    [cursor, total, searched] = [page.next_cursor ?? '', words.length > 0 ? items.length : page.total, searched + page.items.length];
-  } while (words.length > 0 && cursor && items.length < ENOUGH && searched < PAGE * MOST_PAGES);
-  return { items, names, total, searched, cursor };
+/** A page of events, with the names of their objects. */
+export async function readActivity(filter: Record<string, string>) {
+  const [known, { items, total, next_cursor }] = await Promise.all([assignments.list({ limit: '500' }).then((page) => page.items, () => []), audit.list(filter)]);
+  const names: Names = { ...Object.fromEntries(known.map(({ id, config }) => [`assignment/${id}`, config])), ...(await agentNames(items)) };
+  return { items, names, total, cursor: next_cursor };
 }

@@ -4,7 +4,7 @@
   import AuditList from '../components/AuditList.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import { readActivity } from '../lib/activity';
+  import { readActivity, searchOf } from '../lib/activity';
   import { api } from '../lib/api';
   import { ACTIONS, actionSentence, FILTERS } from '../lib/audit';
   import { router } from '../lib/router.svelte';
@@ -19,13 +19,14 @@
   const hours = $derived(Object.values(PRESETS).find((preset) => String(preset) === asked.get('hours')));
   const filter = $derived<Record<string, string>>({
     ...Object.fromEntries([...FILTERS, 'cursor'].map((key) => [key, asked.get(key) ?? ''])),
+    q: searchOf(text),
     ...(hours && { since: new Date(Date.now() + api.skew - hours * 3_600_000).toISOString() }),
   });
   const filtered = $derived(text !== '' || FILTERS.some((key) => filter[key]));
-  const list = new Watched(() => readActivity(filter, text), { gapMs: 300 });
+  const list = new Watched(() => readActivity(filter), { gapMs: 300 });
   $effect(() => list.follow('configs', 'assignments', 'projects'));
   $effect(() => {
-    void [filter, text];
+    void filter;
     list.soon();
   });
   const sentence = $derived(!list.value ? null : list.value.total === 0 ? (filtered ? 'No matching events' : 'No activity yet') : `${count(list.value.total, 'event')}${filtered ? ` that ${list.value.total === 1 ? 'matches' : 'match'}` : ''}.`);
@@ -74,7 +75,6 @@
   <div class="actions">
     {#if session.whyNot('admin')}
       <span class="muted small">Export: {session.whyNot('admin')}</span>
-    {:else if text}<span class="muted small">Clear the search to export: an export applies only the other filters.</span>
     {:else}
       <a class="button" href={exported('csv')} download="audit.csv">Export CSV</a>
       <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
@@ -83,7 +83,6 @@
   <Fault what="Could not load the audit log" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value}
     {#if list.value.items.length > 0}<div class="panel events"><AuditList items={list.value.items} names={list.value.names} /></div>{/if}
-    {#if text && list.value.cursor}<p class="muted small">Searched {count(list.value.searched, 'event')}. Select Older to continue.</p>{/if}
     <nav class="actions" aria-label="Pagination">
       {#if filter.cursor}<button type="button" class="button" onclick={() => change({})}>Newest</button>{/if}
       {#if list.value.cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.cursor ?? '' })}>Older</button>{/if}

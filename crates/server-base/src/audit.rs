@@ -18,15 +18,21 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::Parameters;
 
-const FILTER: [&str; 5] = ["actor", "action", "object", "since", "until"];
+const FILTER: [&str; 6] = ["q", "actor", "action", "object", "since", "until"];
 /// Longer texts are refused.
 const MAX_TEXT: usize = 256;
+const MAX_WORDS: usize = 12;
+const MAX_SEARCH: usize = 4096;
+/// The keys that [`mask`] changes.
+const MASKED: &[&str] = &["hash", "message", "description", "command", "dump_command", "restore_command"];
 /// Entries that are read at once for a file.
 const PIECE: u32 = 500;
 
 /// Lists audit log entries, newest first.
 #[utoipa::path(get, path = "/audit", operation_id = "list_audit", tag = "access",
     params(AuditFilter,
+        ("q" = Option<String>, Query, description = "Up to 12 words that must all occur in an entry, or in the name of \
+            its agent or assigned configuration. `word|ACTION|ACTION` also matches entries with one of these actions."),
         ("limit" = Option<u32>, Query, description = "Page size, 1 to 500. Default: 100."),
         ("cursor" = Option<String>, Query, description = "`next_cursor` of the previous page.")),
     responses((status = OK, description = "A page of the audit log.", body = AuditPage)))]
@@ -36,7 +42,8 @@ pub(super) async fn list(
     parameters: Parameters,
 ) -> Result<Json<AuditPage>, ApiError> {
     let parameters = parameters.only(&[&FILTER[..], &["limit", "cursor"]].concat())?;
-    let query = AuditQuery { scope: caller.scope().cloned(), ..query(&parameters)? };
+    let masked = if caller.role() < Role::Operator { MASKED } else { &[] };
+    let query = AuditQuery { scope: caller.scope().cloned(), masked, ..query(&parameters)? };
     let limit = parameters
         .parse("limit", "a number from 1 to 500", |text| {
             text.parse::<u32>().ok().filter(|limit| (1..=500).contains(limit))
@@ -50,7 +57,7 @@ pub(super) async fn list(
     let is_last = records.len() <= limit as usize;
     records.truncate(limit as usize);
     let next_cursor = records.last().filter(|_| !is_last).map(|record| record.id.to_string());
-    if caller.role() < Role::Operator {
+    if !masked.is_empty() {
         let states = records.iter_mut().flat_map(|it| it.before.iter_mut().chain(&mut it.after));
         states.for_each(|state| mask(&context, &caller, state));
     }
@@ -75,7 +82,8 @@ fn mask(context: &Context, caller: &Caller, state: &mut Value) {
 
 /// Exports the audit log, oldest first. Requires the admin role.
 #[utoipa::path(get, path = "/audit/export", operation_id = "export_audit", tag = "access",
-    params(AuditFilter, ("format" = Option<String>, Query, description = "`csv` or `ndjson` (default).")),
+    params(AuditFilter, ("q" = Option<String>, Query, description = "Words to search for, as in `GET /audit`."),
+        ("format" = Option<String>, Query, description = "`csv` or `ndjson` (default).")),
     responses((status = OK, description = "All matching entries.", body = String,
         content_type = "application/x-ndjson")))]
 pub(super) async fn export(
@@ -167,6 +175,10 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
             clock::parse(text)
         })
     };
+    let words = parameters.parse("q", "at most 12 words and 4096 bytes", |text| {
+        let words: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
+        (words.len() <= MAX_WORDS && text.len() <= MAX_SEARCH).then_some(words)
+    })?;
     Ok(AuditQuery {
         actor: text("actor")?,
         action: text("action")?,
@@ -174,6 +186,8 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         since: moment("since")?,
         until: moment("until")?,
         scope: None,
+        words: words.unwrap_or_default(),
+        masked: &[],
     })
 }
 

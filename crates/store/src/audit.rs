@@ -110,6 +110,10 @@ pub struct AuditQuery {
     pub until: Option<UnixMillis>,
     /// About an object of this scope.
     pub scope: Option<Scope>,
+    /// Words that must all occur, in any ASCII case. `word|a.b|c.d` also matches the actions `a.b` and `c.d`.
+    pub words: Vec<String>,
+    /// Keys that are masked for the reader. Details that have one are not searched, because a match would reveal it.
+    pub masked: &'static [&'static str],
 }
 
 /// Which way the trail is read, and from where.
@@ -207,7 +211,7 @@ impl Store {
 /// The conditions and their values. A word matches itself and what goes on after the separator; the range ends at
 /// the character that follows the separator, so an index serves it.
 fn filter(conn: &Connection, query: &AuditQuery) -> Result<(Vec<String>, Vec<Sql>), StoreError> {
-    let AuditQuery { actor, action, object, since, until, scope } = query;
+    let AuditQuery { actor, action, object, since, until, scope, words, masked } = query;
     let (mut filter, mut values) = (Vec::new(), Vec::new());
     if let Some(actor) = actor {
         filter.push("actor = ?");
@@ -229,7 +233,27 @@ fn filter(conn: &Connection, query: &AuditQuery) -> Result<(Vec<String>, Vec<Sql
     }
     let scope =
         scope.as_ref().map(|scope| crate::sql::scopes::audited(conn, scope, &mut values)).transpose()?;
-    Ok((filter.into_iter().map(str::to_owned).chain(scope).collect(), values))
+    let words: Vec<_> = words.iter().map(|word| search(conn, word, masked, &mut values)).collect();
+    Ok((filter.into_iter().map(str::to_owned).chain(scope).chain(words).collect(), values))
+}
+
+/// The condition for one word. Entries name agents and assignments by ID, so their current names are searched too.
+fn search(conn: &Connection, term: &str, masked: &[&str], values: &mut Vec<Sql>) -> String {
+    let (word, actions) = term.split_once('|').unwrap_or((term, ""));
+    values.push(Sql::Text(format!("|{actions}|")));
+    values.extend(std::iter::repeat_n(Sql::Text(word.to_ascii_lowercase()), 4));
+    let details = "coalesce(before, '') || ' ' || coalesce(after, '')";
+    let readable: String =
+        masked.iter().map(|key| format!(" AND instr({details}, '\"{key}\":') = 0")).collect();
+    let agent = crate::sql::scopes::audited_agent(conn, |uid| {
+        format!("(SELECT instr(lower(a.name || ' ' || a.host), ?) > 0 FROM agent a WHERE a.uid = {uid})")
+    });
+    format!(
+        "(instr(?, '|' || action || '|') > 0 OR instr(lower(actor || ' ' || action || ' ' || object), ?) > 0
+          OR (instr(lower({details}), ?) > 0{readable}) OR {agent}
+          OR object IN (SELECT 'assignment/' || a.id FROM assignment a JOIN config c ON c.id = a.config_id
+                        WHERE instr(lower(c.name), ?) > 0))"
+    )
 }
 
 fn from_row(row: &Row<'_>) -> Result<AuditRecord, StoreError> {

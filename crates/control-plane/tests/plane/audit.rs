@@ -3,7 +3,11 @@
 use api::Client;
 use api::audit::{AuditFilter, AuditItem};
 use api::users::{AccountChange, NewPassword};
+use serde_json::{Value, json};
+use testkit::Operator;
 
+use crate::configs::{GOOD, file};
+use crate::fleet::first;
 use crate::world::{World, agent_when, full, uid};
 
 async fn trail(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
@@ -103,5 +107,25 @@ async fn the_trail_comes_in_pages_and_as_a_file() {
     assert_eq!(csv.lines().count(), 6);
     // No spreadsheet takes a name for a formula.
     assert!(csv.contains("\"'=cmd|' /C calc'!A0, \"\"x\"\"#"), "{csv}");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_does_not_confirm_what_is_masked_for_a_viewer() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let admin = first(&world).await;
+    let ann = admin.done("POST", "/users", json!({ "name": "ann", "role": "viewer" })).await;
+    let viewer = Operator::log_in(world.console, "ann", ann["password"].as_str().unwrap()).await;
+    let config = json!({ "name": "shop", "files": file(GOOD), "message": "password=opensesame" });
+    admin.done("POST", "/configs", config).await;
+    for (user, text, total) in [(&admin, "SHOP+opens", 1), (&viewer, "shop", 1), (&viewer, "shop+opens", 0)] {
+        assert_eq!(
+            user.done("GET", &format!("/audit?q={text}"), Value::Null).await["total"],
+            total,
+            "{text}"
+        );
+    }
+    assert_eq!(admin.call("GET", &format!("/audit?q={}", "a+".repeat(13)), Value::Null).await.0, 400);
     world.stop().await;
 }

@@ -90,10 +90,14 @@ pub(crate) fn audited(conn: &Connection, scope: &Scope, values: &mut Vec<Sql>) -
     ));
     let ids: String = assignments(conn, scope)?.iter().map(|id| format!(", 'assignment/{id}'")).collect();
     all.push(format!("object IN (''{ids})"));
+    all.push(audited_agent(conn, |uid| labelled(uid, scope, values)));
+    Ok(any(all))
+}
+
+/// The condition for the audit entries about an agent whose instance_uid passes `test`.
+pub(crate) fn audited_agent(conn: &Connection, test: impl FnOnce(&str) -> String) -> String {
     let uid =
         conn.dialect("unhex(substr(object, 7), '-')", "decode(replace(substr(object, 7), '-', ''), 'hex')");
-    let sets = labelled(uid, scope, values);
     let is_agent = "object LIKE 'agent/________-____-____-____-____________'";
-    all.push(format!("CASE WHEN {is_agent} THEN {sets} ELSE FALSE END"));
-    Ok(any(all))
+    format!("CASE WHEN {is_agent} THEN {} ELSE FALSE END", test(uid))
 }

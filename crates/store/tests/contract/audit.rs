@@ -84,3 +84,30 @@ async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_bot
     let page = store.audit(all(), AuditOrder::NewestBefore(forward[1].id), 1).await.unwrap();
     assert_eq!(page[0].id, forward[0].id);
 }
+
+#[tokio::test]
+async fn a_search_needs_every_word_takes_it_literally_and_skips_masked_details() {
+    let world = open().await;
+    for (at, action, object, after) in [
+        (1, "project.deploy", "project/shop", json!({ "message": "It's 100% Faster" })),
+        (2, "deployment.done", "deployment/1", json!({ "project": "shop" })),
+        (3, "agent.forget", "agent/01010101-0101-0101-0101-010101010101", json!({})),
+    ] {
+        world.store.record_action(entry(at, "Ann", action, object).with(None, Some(after))).await.unwrap();
+    }
+    for (text, masked, wanted) in [
+        ("SHOP ann", &[][..], &[2, 1][..]),
+        ("shop faster it's", &[], &[1]),
+        ("%", &[], &[1]),
+        ("s_op", &[], &[]),
+        ("finished|deployment.done|project", &[], &[2]),
+        ("shop", &["message"], &[2, 1]),
+        ("faster", &["message"], &[]),
+    ] {
+        let words = text.split(' ').map(str::to_owned).collect();
+        let query = AuditQuery { words, masked, ..AuditQuery::default() };
+        let found: Vec<_> = newest(&world.store, query.clone()).await.iter().map(|it| it.at.0).collect();
+        assert_eq!(found, wanted, "{text}");
+        assert_eq!(world.store.audit_count(query).await.unwrap(), wanted.len() as u64, "{text}");
+    }
+}
