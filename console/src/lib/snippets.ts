@@ -33,13 +33,7 @@ export interface Place {
 const CA = '/etc/otelcol/muster-ca.pem';
 
 /** The Collector release that Muster is tested with. */
-const COLLECTOR = '0.164.0';
-
-/** Installs otelcol-contrib from the OpenTelemetry project's releases, without a unit of its own. */
-export const INSTALL_COLLECTOR = `curl -fsSL "https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/v${COLLECTOR}/otelcol-contrib_${COLLECTOR}_linux_$(uname -m | sed 's/x86_64/amd64/;s/aarch64/arm64/').tar.gz" | tar -xz -C /usr/local/bin otelcol-contrib`;
-
-/** The install command with a WebSocket endpoint, over which the server can push changes at once. */
-export const overWebSocket = (command: string): string => command.replace("--server 'http", "--server 'ws");
+export const COLLECTOR = '0.164.0';
 
 /** Its one step comes from the server: see SupervisorInstall.svelte. */
 const MUSTER_SUPERVISOR: Guide = {

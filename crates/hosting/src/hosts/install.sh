@@ -1,7 +1,7 @@
 #!/bin/sh
 # Makes this machine a host of the control plane at @URL@: fetches its agent, checks it, joins, and starts it.
 # Usage: sh muster-join.sh JOIN-TOKEN [options of "muster agent join"]
-#        sh muster-join.sh --supervisor [options of "muster supervisor install"]
+#        sh muster-join.sh --supervisor [--collector=VERSION|URL] [options of "muster supervisor install"]
 set -eu
 
 url='@URL@'
@@ -35,7 +35,7 @@ into=${MUSTER_INSTALL_DIR:-/usr/local/bin}
 mkdir -p "$into"
 new=$into/.muster.$$
 ca=$into/.muster-ca.$$
-trap 'rm -f "$new" "$ca"' EXIT
+trap 'rm -f "$new" "$new.tar.gz" "$ca"' EXIT
 fetch="curl -fsS --retry 5 --retry-connrefused"
 if [ -n "$authority" ]; then
   printf '%s\n' "$authority" > "$ca"
@@ -60,7 +60,35 @@ else
   mv -f "$new" "$into/muster"
 fi
 
+# Installs otelcol-contrib from a release archive. Upstream's .deb and .rpm would start a second, unmanaged Collector.
+install_collector() {
+  case $1 in
+    *://*) from=$1 ;;
+    *)
+      file=otelcol-contrib_$1_linux_$(echo "$arch" | sed 's/x86_64/amd64/;s/aarch64/arm64/').tar.gz
+      from=https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/v$1/$file
+      ;;
+  esac
+  echo "muster-join: downloading the Collector"
+  if ! { curl -fsSL --retry 5 --proto-redir =https --url "$from" -o "$new.tar.gz" &&
+    tar -xzOf "$new.tar.gz" otelcol-contrib > "$new" && chmod 755 "$new" && "$new" --version </dev/null; }; then
+    echo "muster-join: could not get a working otelcol-contrib from $from; the supervisor was not installed" >&2
+    exit 69
+  fi
+  mv -f "$new" "$into/otelcol-contrib"
+}
+
 if [ "$token" = --supervisor ]; then
+  for option; do
+    shift
+    case $option in
+      --collector=*)
+        install_collector "${option#*=}"
+        set -- "$@" --executable "$into/otelcol-contrib"
+        ;;
+      *) set -- "$@" "$option" ;;
+    esac
+  done
   MUSTER_CA_PEM="$authority" "$into/muster" supervisor install "$@"
   exit
 fi

@@ -21,7 +21,9 @@ pub(super) async fn install(
         let about = &context.about;
         let script =
             context.agents.command(&about.public_url, about.authority_pem.as_deref(), "--supervisor");
-        format!("{script} --server '{}' --accept-remote-config", about.opamp_endpoint.replace('\'', "%27"))
+        // Over a WebSocket, changes reach the agent at once instead of at its next poll.
+        let endpoint = about.opamp_endpoint.replacen("http", "ws", 1).replace('\'', "%27");
+        format!("{script} --server '{endpoint}' --accept-remote-config")
     });
     Ok(Json(SupervisorInstall { command: command.await.map_err(|error| ApiError::internal(&error))? }))
 }
