@@ -68,6 +68,10 @@ async function charts(page, server) {
   await server.addHost({ name: 'eu-1' });
   await deploy(server, 'app', APP);
   await server.waitFor('/services/app/web/usage', ({ points }) => points.length > 0);
+  const [total] = (await server.api('GET', '/usage')).points;
+  assert.equal(total.memory_bytes, 7 * 2 ** 30);
+  await server.restart();
+  assert.equal((await server.waitFor('/usage', ({ points }) => points.length > 0)).points[0].at, total.at);
   await signInTo(page, server, '/hosts/eu-1');
   await page.getByRole('img', { name: 'Memory over time, peak 7.0 GiB' }).locator('canvas').waitFor();
   await open(page, '/services/app/web');
@@ -76,7 +80,7 @@ async function charts(page, server) {
 }
 
 export const availabilityCases = [
-  ['availability: charts show what a host reports about itself and its replicas', charts, { empty: true }],
+  ['availability: charts show what a host reports about itself and its replicas, also after a restart', charts, { empty: true }],
   ['availability: a drain lists what cannot move first and moves the rest', drain, { empty: true }],
   ['availability: a lost host counts down, fails over and is fenced', failover, { empty: true, flags: ['--host-offline-after', '10s', '--failover-after', '30m'] }],
 ];

@@ -21,9 +21,10 @@ export async function arrange(sandbox, count) {
 export function fillCharts(page) {
   const points = Array.from({ length: 120 }, (_, n) => {
     const load = 1 + Math.sin(n / 14) / 3 + Math.sin(n * 1.7) / 12;
-    return { at: Math.round(Date.now() / 1000) - (119 - n) * 30, cpu: load * 1.2, memory_bytes: (5 + n / 60) * 2 ** 30, requests: load * 240, errors: n > 104 ? load * 3 : 0 };
+    const throughput = { traces: load * 16_000, metrics: 31_000 + n * 20 + (n % 4) * 300, logs: 6000 + load ** 3 * 1500, lost: n > 96 ? load * 210 : 0 };
+    return { ...throughput, at: Math.round(Date.now() / 1000) - (119 - n) * 30, cpu: load * 1.2, memory_bytes: (5 + n / 60) * 2 ** 30, requests: load * 240, errors: n > 104 ? load * 3 : 0 };
   });
-  return page.route('**/usage', (route) => route.fulfill({ json: { interval_seconds: 30, points } }));
+  return page.route('**/{usage,throughput}', (route) => route.fulfill({ json: { interval_seconds: 30, points } }));
 }
 
 /** Rates for the pipelines of agents, because simulated agents send no metrics. */
@@ -236,6 +237,7 @@ export const SCREENS = [
     await sandbox.api('POST', '/configs', { name: 'edge', description: 'Samples traces and forwards all signals', message: 'First version', files: [{ name: 'collector.yaml', body: EDGE }] });
     await sandbox.api('POST', '/assignments', { config: 'edge', selector: 'service.name=otelcol-vm', batch_percent: 100 });
     await sandbox.waitFor(`/agents/${uidOf(10)}`, ({ config }) => config.state === 'in sync');
+    await sandbox.waitFor('/configs/edge', ({ agents }) => agents === 1);
     await open(page, '/configs/edge');
     await page.getByText('12.4K spans/s').waitFor();
   }],

@@ -7,7 +7,7 @@
   import Section from './Section.svelte';
   import TimeChart from './TimeChart.svelte';
 
-  /** The API paths of the services. */
+  /** The API paths of the services. The empty path stands for all of them. */
   const { paths }: { paths: string[] } = $props();
   const watched = new Watched(async () => ({ usage: sumOf(await Promise.all(paths.map((path) => api.get<Usage>(`${path}/usage`)))), now: (Date.now() + api.skew) / 1000 }));
   $effect(() => watched.follow());
@@ -18,7 +18,7 @@
   <Section title="Ingress traffic" aside="last hour">
     <div>
       {#each [['requests', 'Requests/s'], ['errors', 'Errors/s']] as const as [metric, title] (metric)}
-        <TimeChart {title} format={compact} series={seriesOf(usage, metric, now - 3600)} range={[now - 3600, now]} />
+        <TimeChart {title} format={compact} series={seriesOf(usage, metric, now - 3600, now)} range={[now - 3600, now]} />
       {/each}
     </div>
   </Section>

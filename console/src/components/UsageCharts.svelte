@@ -29,7 +29,7 @@
       <select class="field" bind:value={seconds}>{#each Object.entries(RANGES) as [label, value] (value)}<option {value}>{label}</option>{/each}</select>
     </label>
     <div class="charts">
-      {#each CHARTS as { metric, ...chart } (metric)}<TimeChart {...chart} series={seriesOf(usage, metric, now - seconds)} range={[now - seconds, now]} />{/each}
+      {#each CHARTS as { metric, ...chart } (metric)}<TimeChart {...chart} series={seriesOf(usage, metric, now - seconds, now)} range={[now - seconds, now]} />{/each}
     </div>
   {:else if watched.value}<p class="muted small">No samples yet. The server records one every {watched.value.usage.interval_seconds} seconds.</p>{/if}
 </Section>

@@ -1939,6 +1939,16 @@ export interface components {
              */
             size: number;
         };
+        /** @description Response of `GET /throughput`: what all Collectors exported over the last six hours. */
+        FleetThroughput: {
+            /**
+             * Format: int64
+             * @description The time between points.
+             */
+            interval_seconds: number;
+            /** @description Oldest first. There are none for times at which no agent reported its own metrics. */
+            points: components["schemas"]["ThroughputPoint"][];
+        };
         /** @description Body of `POST /agents/forget`. Connected agents are never forgotten. */
         ForgetAgents: {
             /** @description Agents by instance_uid. Conflicts with `selector`. */
@@ -4531,6 +4541,34 @@ export interface components {
              * @description Passed on by a processor or exporter.
              */
             sent: number;
+        };
+        /** @description Items per second, averaged over a minute. An item counts once for each exporter that sends it. */
+        ThroughputPoint: {
+            /**
+             * Format: int64
+             * @description Unix time in seconds.
+             */
+            at: number;
+            /**
+             * Format: float
+             * @description Log records sent.
+             */
+            logs: number;
+            /**
+             * Format: float
+             * @description Items of any signal that receivers refused or exporters dropped.
+             */
+            lost: number;
+            /**
+             * Format: float
+             * @description Metric points sent.
+             */
+            metrics: number;
+            /**
+             * Format: float
+             * @description Spans sent.
+             */
+            traces: number;
         };
         /** @description Response of `GET /agents/{uid}/timeline`. */
         Timeline: {

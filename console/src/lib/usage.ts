@@ -17,7 +17,7 @@ export function sumOf(all: Usage[]): Usage {
 }
 
 /** One metric since a time. Missing samples become a null, so that the chart shows a gap instead of a line. */
-export function seriesOf({ points, interval_seconds }: Usage, metric: keyof UsagePoint, since: number): Series {
+export function seriesOf<Metric extends string>({ points, interval_seconds }: { points: Record<NoInfer<Metric> | 'at', number>[]; interval_seconds: number }, metric: Metric, since: number, now: number): Series {
   const [times, values]: Series = [[], []];
   for (const point of points.filter(({ at }) => at >= since)) {
     const previous = times.at(-1) ?? point.at;
@@ -28,5 +28,7 @@ export function seriesOf({ points, interval_seconds }: Usage, metric: keyof Usag
     times.push(point.at);
     values.push(point[metric]);
   }
+  // Otherwise an old value would be shown as the current one.
+  if (now - (times.at(-1) ?? now) > 3 * interval_seconds) return [[...times, now], [...values, null]];
   return [times, values];
 }

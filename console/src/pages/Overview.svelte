@@ -24,12 +24,13 @@
   import { number } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
-  /** The traffic chart takes one request per service. */
+  /** For a user with a scope, the traffic chart takes one request per service. */
   const MOST_CHARTED = 20;
   const MOST_VERSIONS = 8;
   const loadChecklist = () => import('../components/Checklist.svelte');
   const loadCapacity = () => import('../components/Capacity.svelte');
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
+  const loadThroughput = () => import('../components/ThroughputCharts.svelte');
   const seen = $derived(fleet.overview);
   const ofFleet = new Watched(readFleet, { gapMs: 2000 });
   const ofHosting = new Watched(readHosting, { gapMs: 2000 });
@@ -67,7 +68,8 @@
     <div class="two">
       <div>
         <AttentionList concerns={ofFleet.value && ofHosting.value && concerns(seen, { ...ofFleet.value, ...ofHosting.value })} />
-        {#if served.length > 0 && served.length <= MOST_CHARTED}<LazyPage load={loadTraffic} props={{ paths: served }} />{/if}
+        {#if seen.agents.total > 0 && !session.scope}<LazyPage load={loadThroughput} props={{}} />{/if}
+        {#if served.length > 0 && (!session.scope || served.length <= MOST_CHARTED)}<LazyPage load={loadTraffic} props={{ paths: session.scope ? served : [''] }} />{/if}
       </div>
       <div>
         {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}

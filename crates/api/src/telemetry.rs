@@ -81,3 +81,27 @@ pub struct Throughput {
     /// The size of an exporter's queue, in the queue's own unit.
     pub queued: u64,
 }
+
+/// Response of `GET /throughput`: what all Collectors exported over the last six hours.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct FleetThroughput {
+    /// The time between points.
+    pub interval_seconds: u64,
+    /// Oldest first. There are none for times at which no agent reported its own metrics.
+    pub points: Vec<ThroughputPoint>,
+}
+
+/// Items per second, averaged over a minute. An item counts once for each exporter that sends it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ThroughputPoint {
+    /// Unix time in seconds.
+    pub at: i64,
+    /// Spans sent.
+    pub traces: f32,
+    /// Metric points sent.
+    pub metrics: f32,
+    /// Log records sent.
+    pub logs: f32,
+    /// Items of any signal that receivers refused or exporters dropped.
+    pub lost: f32,
+}

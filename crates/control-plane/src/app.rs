@@ -35,6 +35,8 @@ pub use crate::setup::{FirstStart, SetupError as BuildError};
 const CLOSE_HOSTS: Duration = Duration::from_secs(2);
 /// How long leaving the cluster may take.
 const LEAVE: Duration = Duration::from_secs(2);
+/// How long a stop waits for the latest points of the charts to be stored.
+const SAVE_CHARTS: Duration = Duration::from_secs(1);
 
 /// A server that is ready to serve.
 #[derive(Debug)]
@@ -233,6 +235,10 @@ impl App {
             let _ = tokio::time::timeout(CLOSE_HOSTS, hosting.disconnected()).await;
         }
         agents.finish().await;
+        if let Some(hosting) = context.hosting.as_ref().filter(|_| !evicted) {
+            let save = async { tokio::join!(hosting.save_charts(), self.fleet.save_charts()) };
+            let _ = tokio::time::timeout(SAVE_CHARTS, save).await;
+        }
         if let Some(peers) = peers {
             // If this fails, the lease expires instead.
             let _ = tokio::time::timeout(LEAVE, self.store.leave()).await;

@@ -19,6 +19,7 @@ mod revocation;
 mod runtime;
 mod targets;
 mod telemetry;
+mod throughput;
 mod trust;
 
 use utoipa_axum::router::OpenApiRouter;
@@ -32,6 +33,7 @@ pub use runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 #[inline]
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
+        .routes(utoipa_axum::routes!(throughput::show))
         .merge(agents::routes::router())
         .merge(cluster::routes::router())
         .merge(configs::routes::router())

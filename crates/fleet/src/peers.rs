@@ -31,6 +31,7 @@ pub(crate) mod route {
     pub(crate) const SESSIONS: &str = "/sessions";
     pub(crate) const STALLED: &str = "/stalled";
     pub(crate) const SYNC: &str = "/sync";
+    pub(crate) const THROUGHPUT: &str = "/throughput";
     pub(crate) const VALIDATE: &str = "/validate";
 }
 

@@ -180,6 +180,12 @@ impl Runtime {
         base.spawn(trust::task::prune(self.store.clone()));
         base.spawn(crate::restarts::run(self.server.clone()));
         base.spawn(agents::expiry::run(self.clone()));
+        base.spawn(crate::throughput::sample(self.server.clone()));
+    }
+
+    /// Stores the latest points of the throughput chart.
+    pub async fn save_charts(&self) {
+        self.configs.telemetry.chart.save(&self.store).await;
     }
 
     /// The routes that other servers call on the cluster listener.

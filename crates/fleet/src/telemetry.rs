@@ -12,7 +12,9 @@ use std::time::Duration;
 use model::UnixMillis;
 use model::assignment::delivery::{Baseline, Sample};
 use opamp_proto::InstanceUid;
+use server_base::charts::Chart;
 use server_base::lock;
+use tokio::sync::Notify;
 
 pub(crate) use window::Window;
 
@@ -22,17 +24,49 @@ const RETENTION: Duration = Duration::from_secs(600);
 const STALLED_SAMPLES: usize = 3;
 
 /// The window of each agent that reported within the retention time.
-#[derive(Debug, Default)]
-pub(crate) struct Telemetry(Mutex<HashMap<InstanceUid, Arc<Mutex<Window>>>>);
+#[derive(Debug)]
+pub(crate) struct Telemetry {
+    windows: Mutex<HashMap<InstanceUid, Arc<Mutex<Window>>>>,
+    /// Signals the report that ends a time without any.
+    pub(crate) first_report: Notify,
+    /// The fleet's throughput over time; empty unless this server is the leader.
+    pub(crate) chart: Chart<Rates>,
+}
+
+impl Default for Telemetry {
+    fn default() -> Self {
+        Self { windows: Mutex::default(), first_report: Notify::new(), chart: Chart::new("throughput") }
+    }
+}
+
+/// Spans, metric points and log records sent, and items lost, per second.
+pub(crate) type Rates = [f32; 4];
+
+/// The sum, or `None` if there is nothing to add.
+pub(crate) fn total(rates: impl Iterator<Item = Rates>) -> Option<Rates> {
+    rates.reduce(|sum, next| std::array::from_fn(|at| sum[at] + next[at]))
+}
 
 impl Telemetry {
     pub(crate) fn record(&self, uid: InstanceUid, report: otlp::Report, now: UnixMillis) {
-        let window = lock(&self.0).entry(uid).or_default().clone();
+        let (is_first, window) = {
+            let mut all = lock(&self.windows);
+            (all.is_empty(), all.entry(uid).or_default().clone())
+        };
         lock(&window).record(report, now);
+        if is_first {
+            self.first_report.notify_one();
+        }
+    }
+
+    /// The sum over this server's agents that are reporting.
+    pub(crate) fn rates(&self, now: UnixMillis) -> Option<Rates> {
+        let windows: Vec<_> = lock(&self.windows).values().cloned().collect();
+        total(windows.iter().filter_map(|window| lock(window).rates(now)))
     }
 
     pub(crate) fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window) -> R) -> Option<R> {
-        let window = lock(&self.0).get(&uid).cloned()?;
+        let window = lock(&self.windows).get(&uid).cloned()?;
         Some(read(&lock(&window)))
     }
 
@@ -42,7 +76,7 @@ impl Telemetry {
 
     /// The latest sample of every agent.
     pub(crate) fn latest(&self) -> Vec<(InstanceUid, Sample)> {
-        let all = lock(&self.0);
+        let all = lock(&self.windows);
         all.iter().filter_map(|(uid, window)| Some((*uid, *lock(window).samples().last()?))).collect()
     }
 
@@ -54,7 +88,7 @@ impl Telemetry {
             let latest = window.samples().last_chunk::<STALLED_SAMPLES>();
             latest.is_some_and(|samples| samples.iter().fold(u64::MAX, |all, it| all & failing(it)) != 0)
         };
-        lock(&self.0)
+        lock(&self.windows)
             .iter()
             .filter(|(_, window)| is_stalled(&lock(window)))
             .map(|(uid, _)| *uid)
@@ -64,6 +98,6 @@ impl Telemetry {
 
     /// Forgets agents that have stopped reporting.
     pub(crate) fn prune(&self, now: UnixMillis) {
-        lock(&self.0).retain(|_, window| lock(window).at().is_none_or(|at| now.since(at) < RETENTION));
+        lock(&self.windows).retain(|_, window| lock(window).at().is_none_or(|at| now.since(at) < RETENTION));
     }
 }

@@ -123,6 +123,11 @@ impl Runtime {
         self.services.live.all_gone().await;
     }
 
+    /// Stores the latest points of the usage charts.
+    pub async fn save_charts(&self) {
+        self.services.live.chart.save(&self.services.store).await;
+    }
+
     /// Counts hosts, services and deployments by state.
     pub async fn metrics(&self) -> Result<metrics::Hosting, StoreError> {
         metrics::Hosting::look(&self.services).await

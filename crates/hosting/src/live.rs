@@ -28,6 +28,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::known::Ways;
 use self::known::{Asked, Known, Own};
+use server_base::charts::Chart;
 use server_base::events::Hub;
 use server_base::lock;
 
@@ -43,7 +44,9 @@ pub(crate) struct LiveHosts {
     started: Instant,
     pub(crate) timers: Timers,
     monitor: Mutex<Monitor>,
-    pub(crate) usage: Mutex<usage::History>,
+    pub(crate) usage: Mutex<usage::Rates>,
+    /// Usage over time, by host or service ID.
+    pub(crate) chart: Chart<usage::Values>,
     /// A connection ended.
     ended: Notify,
     pub(crate) upgrade_started: Notify,
@@ -167,6 +170,7 @@ impl Default for LiveHosts {
             timers: Timers::default(),
             monitor: Mutex::default(),
             usage: Mutex::default(),
+            chart: Chart::new("usage"),
         }
     }
 }

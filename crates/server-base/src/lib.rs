@@ -6,6 +6,7 @@ mod audit;
 pub mod auth;
 pub mod blobs;
 pub mod ca;
+pub mod charts;
 pub mod clock;
 pub mod cluster;
 pub mod events;

@@ -16,6 +16,7 @@ pub mod assignments;
 pub mod audit;
 mod backup;
 mod blobs;
+mod charts;
 pub mod cluster;
 mod config_secrets;
 pub mod configs;

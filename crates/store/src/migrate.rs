@@ -42,6 +42,8 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0028_project_sources.sql"),
     include_str!("../migrations/0029_domain_rules.sql"),
     include_str!("../migrations/0030_health_history.sql"),
+    include_str!("../migrations/0031_charts.sql"),
+    include_str!("../migrations/0032_canaries_and_image_checks.sql"),
 ];
 
 /// "mstr", so that another program's database is not taken for ours.

@@ -43,6 +43,10 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         .route(route::STALLED, post(async |State(server): Agents| Json(crate::alerts::stalled(&server))))
         .route(route::SYNC, post(sync))
         .route(
+            route::THROUGHPUT,
+            post(async |State(server): Agents| Json(crate::throughput::local(server).await)),
+        )
+        .route(
             route::VALIDATE,
             post(async |State(server): Agents, Json(request)| {
                 Json(Configs::validate_here(&server, &request).await)

@@ -8,8 +8,13 @@ use api::telemetry::Throughput;
 use model::UnixMillis;
 use model::assignment::delivery::{Flow, MAX_SAMPLES, SIGNALS, Sample, bit};
 
-use super::RETENTION;
 use super::otlp::{ACCEPTED, Counts, FAILED, QUEUED, REFUSED, Report, SENT, Series};
+use super::{RETENTION, Rates, total};
+
+/// Samples that end this close to the latest one are averaged. That covers a minute, the usual scrape interval.
+const AVERAGED: Duration = Duration::from_secs(55);
+/// An agent without a report for this long has no rate. Upstream's supervisor reports once a minute.
+const STALE: Duration = Duration::from_secs(75);
 
 /// Bounded by [`MAX_SAMPLES`] and by the series of one report.
 #[derive(Debug, Clone, Default)]
@@ -80,6 +85,18 @@ impl Window {
         self.samples.push(sample);
     }
 
+    /// The agent's recent rates, unless it has stopped reporting.
+    pub(super) fn rates(&self, now: UnixMillis) -> Option<Rates> {
+        let latest = self.at().filter(|at| now.since(*at) < STALE)?;
+        let recent = self.samples.iter().rev().take_while(|it| latest.since(it.to) < AVERAGED);
+        let seconds: f32 = recent.clone().map(|it| it.to.since(it.from).as_secs_f32()).sum();
+        total(recent.map(|Sample { signals, .. }| {
+            let [traces, metrics, logs, _] = signals.map(|flow| flow.sent as f32);
+            let lost = signals.iter().map(|flow| flow.lost as f32).sum();
+            [traces, metrics, logs, lost].map(|count| count / seconds.max(0.1))
+        }))
+    }
+
     /// A component's rates in the latest sample.
     pub(crate) fn throughput(&self, area: Area, id: &str, signal: &str) -> Option<Throughput> {
         let sample = self.samples.last()?;
@@ -121,6 +138,16 @@ mod tests {
         assert_eq!(samples, [(10, 100, false), (10, 150, false), (10, 0, true), (4, 400, false)]);
         assert_eq!(window.throughput(Area::Exporter, "otlp", "logs").unwrap().sent, 100.0);
         assert_eq!(window.throughput(Area::Exporter, "otlp", "traces"), None);
+    }
+
+    #[test]
+    fn rates_average_a_burst_over_a_minute_and_end_with_the_reports() {
+        let mut window = Window::default();
+        for time in (10..=150).step_by(10) {
+            window.record(report(0, time, time / 60 * 600, 0), UnixMillis(time as i64 * 1000));
+        }
+        assert_eq!(window.rates(UnixMillis(155_000)), Some([0.0, 0.0, 10.0, 0.0]));
+        assert_eq!(window.rates(UnixMillis(230_000)), None);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Routes for failover, fencing, drain, placement and usage history.
 
-use api::availability::{Drain, DrainRequest, Failover, FenceRequest, HostOutage, ServicePlacement, Usage};
+use api::availability::{
+    Drain, DrainRequest, Failover, FenceRequest, HostOutage, ServicePlacement, Usage, UsagePoint,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -9,10 +11,11 @@ use model::Role;
 use model::hosting::{Host, HostMode};
 use scheduler::Presence;
 use serde_json::json;
+use server_base::charts::{INTERVAL, TOTAL};
+use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart, PathParts};
-use server_base::{clock, lock};
 use store::{AuditEntry, Expected, HostChange, ProjectWrite};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -20,7 +23,6 @@ use utoipa_axum::routes;
 use super::{drain, placement};
 use crate::context::Context;
 use crate::hosts::routes::hosts::find;
-use crate::live::usage::INTERVAL;
 use crate::services::routes::services::one;
 use crate::services::views::Wanted;
 
@@ -32,6 +34,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(show_drain, drain_host))
         .routes(routes!(undrain_host))
         .routes(routes!(show_placement))
+        .routes(routes!(total_usage))
         .routes(routes!(host_usage))
         .routes(routes!(service_usage))
 }
@@ -196,6 +199,13 @@ async fn show_placement(
     Ok(Json(explained))
 }
 
+/// Shows resource usage and ingress traffic over time, summed over all hosts.
+#[utoipa::path(get, path = "/usage", operation_id = "total_usage", tag = "hosts",
+    responses((status = OK, description = "The samples.", body = Usage)))]
+async fn total_usage(State(context): State<Context>, _: Caller) -> Json<Usage> {
+    usage(&context, TOTAL)
+}
+
 /// Shows a host's resource usage over time.
 #[utoipa::path(get, path = "/hosts/{host}/usage", operation_id = "host_usage",
     tag = "hosts",
@@ -224,9 +234,11 @@ async fn service_usage(
 }
 
 fn usage(context: &Context, id: &str) -> Json<Usage> {
+    let point =
+        |at, (cpu, memory_bytes, requests, errors)| UsagePoint { at, cpu, memory_bytes, requests, errors };
     Json(Usage {
         interval_seconds: INTERVAL.as_secs(),
-        points: lock(&context.services.live.usage).points(id),
+        points: context.services.live.chart.points(id, point),
     })
 }
 

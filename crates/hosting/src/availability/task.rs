@@ -7,11 +7,10 @@ use std::time::Duration;
 use scheduler::failover::{Monitor, Stage};
 use serde_json::json;
 use server_base::tasks::every;
-use server_base::{clock, lock};
+use server_base::{charts, clock, lock};
 use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
-use crate::live::usage;
 use crate::services::Services;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -71,11 +70,13 @@ async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result
 
 /// Appends to the usage history.
 pub(crate) async fn sample_usage(services: Arc<Services>) {
-    let mut ticks = every(usage::INTERVAL);
+    services.live.chart.load(&services.store).await;
+    let mut ticks = every(charts::INTERVAL);
     loop {
         ticks.tick().await;
         let Ok(known) = services.store.service_marks().await else { continue };
         let known: BTreeSet<_> = known.keys().map(|id| id.as_str()).collect();
-        lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
+        let usage = lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
+        services.live.chart.sample(&services.store, usage).await;
     }
 }

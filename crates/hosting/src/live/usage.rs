@@ -1,6 +1,6 @@
-//! Usage history of hosts and services, for charts. Hosts report counters; their rates are sampled into rings in memory.
+//! The current usage of hosts and services, for charts. Hosts report counters, which become rates here.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::availability::UsagePoint;
@@ -8,18 +8,18 @@ use host_proto::id::{HostId, ReplicaId};
 use host_proto::message::Metrics;
 use host_proto::report::ReplicaReport;
 use model::UnixMillis;
+use server_base::charts::{INTERVAL, TOTAL};
 
-/// The time between samples, and between a host's reports.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(30);
-const RETENTION_SECONDS: i64 = 6 * 3600;
 /// Reports that are closer together give no meaningful rate.
 const MIN_SPAN: Duration = Duration::from_secs(1);
 
-/// The series by host or service ID.
+/// CPU cores, memory in bytes, and requests and errors per second.
+pub(crate) type Values = (f32, u64, f32, f32);
+
+/// The latest rates that each host reported.
 #[derive(Debug, Default)]
-pub(crate) struct History {
+pub(crate) struct Rates {
     latest: BTreeMap<HostId, Report>,
-    series: BTreeMap<String, VecDeque<UsagePoint>>,
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ struct Report {
     rates: BTreeMap<String, UsagePoint>,
 }
 
-impl History {
+impl Rates {
     /// Takes a host's counters. Only the replicas in `own` count.
     pub(crate) fn report(
         &mut self,
@@ -74,32 +74,26 @@ impl History {
         *last = next;
     }
 
-    /// Appends a point to every series that a host reported on lately and whose subject `exists`.
-    pub(crate) fn sample(&mut self, now: UnixMillis, exists: impl Fn(&str) -> bool) {
-        let at = now.0 / 1000;
+    /// The usage of each host that reported lately, of all of them together, and of each service that `exists`.
+    pub(crate) fn sample(
+        &mut self,
+        now: UnixMillis,
+        exists: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, Values> {
         self.latest.retain(|_, report| now.since(report.at) < INTERVAL * 2);
-        let mut sums: BTreeMap<&str, UsagePoint> = BTreeMap::new();
+        let mut sums: BTreeMap<String, Values> = BTreeMap::new();
         for (host, report) in &self.latest {
-            for (id, part) in report.rates.iter().filter(|(id, _)| *id == host.as_str() || exists(id)) {
-                let sum = sums.entry(id).or_default();
-                sum.cpu += part.cpu;
-                sum.memory_bytes = sum.memory_bytes.saturating_add(part.memory_bytes);
-                sum.requests += part.requests;
-                sum.errors += part.errors;
+            let parts = report.rates.iter().map(|(id, part)| (id.as_str(), part));
+            let total = report.rates.get(host.as_str()).map(|part| (TOTAL, part));
+            for (id, part) in parts.filter(|(id, _)| *id == host.as_str() || exists(id)).chain(total) {
+                let (cpu, memory, requests, errors) = sums.entry(id.to_owned()).or_default();
+                *cpu += part.cpu;
+                *memory = memory.saturating_add(part.memory_bytes);
+                *requests += part.requests;
+                *errors += part.errors;
             }
         }
-        for (id, sum) in sums {
-            self.series.entry(id.to_owned()).or_default().push_back(UsagePoint { at, ..sum });
-        }
-        self.series.retain(|_, points| {
-            while points.pop_front_if(|it| it.at <= at - RETENTION_SECONDS).is_some() {}
-            !points.is_empty()
-        });
-    }
-
-    /// The points of a host or service, oldest first.
-    pub(crate) fn points(&self, id: &str) -> Vec<UsagePoint> {
-        self.series.get(id).into_iter().flatten().cloned().collect()
+        sums
     }
 }
 
@@ -108,17 +102,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_become_rates_across_a_reset_and_old_points_expire() {
-        let (mut history, host) = (History::default(), "hst_1".parse().unwrap());
-        for (second, cpu_seconds) in [(30, 100), (60, 160), (90, 15)] {
-            let mut metrics = Metrics::default();
+    fn counters_become_rates_across_a_reset_and_silent_hosts_have_none() {
+        let mut rates = Rates::default();
+        for (second, cpu_seconds, cores) in [(30, 100, 0.0), (60, 160, 2.0), (90, 15, 0.5)] {
+            let (mut metrics, now) = (Metrics::default(), UnixMillis(second * 1000));
             metrics.host.cpu_busy_us = cpu_seconds * 1_000_000;
-            history.report(&host, &metrics, &BTreeMap::new(), UnixMillis(second * 1000));
-            history.sample(UnixMillis(second * 1000), |_| false);
+            for host in ["hst_1", "hst_2"] {
+                rates.report(&host.parse().unwrap(), &metrics, &BTreeMap::new(), now);
+            }
+            let sample = rates.sample(now, |_| false);
+            assert_eq!((sample["hst_1"].0, sample[TOTAL].0), (cores, 2.0 * cores));
         }
-        let cpu = |history: &History| history.points("hst_1").iter().map(|it| it.cpu).collect::<Vec<_>>();
-        assert_eq!(cpu(&history), [0.0, 2.0, 0.5]);
-        history.sample(UnixMillis((RETENTION_SECONDS + 60) * 1000), |_| false);
-        assert_eq!(cpu(&history), [0.5]);
+        assert!(rates.sample(UnixMillis(150_000), |_| false).is_empty());
     }
 }

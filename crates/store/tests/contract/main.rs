@@ -10,6 +10,7 @@ mod api_tokens;
 mod assignments;
 mod audit;
 mod batches;
+mod charts;
 mod configs;
 mod credentials;
 mod enrolment;

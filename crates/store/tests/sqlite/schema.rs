@@ -24,6 +24,8 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (22, include_str!("../fixtures/schema-22.sql")),
     (24, include_str!("../fixtures/schema-24.sql")),
     (30, include_str!("../fixtures/schema-30.sql")),
+    (31, include_str!("../fixtures/schema-31.sql")),
+    (32, include_str!("../fixtures/schema-32.sql")),
 ];
 
 fn raw(directory: &Path) -> Connection {

@@ -55,6 +55,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("PUT DELETE", "/packages/{name}/versions/{version}", Unscoped),
     ("POST", "/restarts", Filtered),
     ("GET", "/restarts/{id}", Filtered),
+    ("GET", "/throughput", Unscoped),
     ("GET", "/token-rotations", Unscoped),
     ("GET POST", "/tokens", Filtered),
     ("DELETE", "/tokens/{id}", Own(Token)),

@@ -88,6 +88,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/tasks/{id}", Own(Task)),
     ("POST", "/tasks/{id}/cancel", Own(Task)),
     ("GET", "/tasks/{id}/log", Own(Task)),
+    ("GET", "/usage", Unscoped),
     ("GET", "/volumes", ByProject),
     ("DELETE", "/volumes/{id}", Unscoped),
     // The built-in registry. The host protocol has no caller.

@@ -1,0 +1,40 @@
+//! The history of charts, as batches that the store does not look into.
+
+use std::ops::Range;
+
+use model::UnixMillis;
+
+use crate::error::StoreError;
+use crate::store::Store;
+use crate::writer::Durability;
+
+impl Store {
+    /// Adds a batch at the end of `kept`, and deletes the chart's batches outside it. May be lost in a crash.
+    pub async fn add_chart_batch(
+        &self,
+        chart: &'static str,
+        kept: Range<UnixMillis>,
+        points: String,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Behind, 1, move |db| {
+            db.conn
+                .prepare_cached("DELETE FROM chart_batch WHERE chart = ?1 AND (at < ?2 OR at >= ?3)")?
+                .execute((chart, kept.start.0, kept.end.0))?;
+            db.conn
+                .prepare_cached("INSERT INTO chart_batch (chart, at, points) VALUES (?1, ?2, ?3)")?
+                .execute((chart, kept.end.0, &points))?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// A chart's batches, oldest first.
+    pub async fn chart_batches(&self, chart: &'static str) -> Result<Vec<String>, StoreError> {
+        self.read(move |reader| {
+            let mut statement =
+                reader.conn.prepare_cached("SELECT points FROM chart_batch WHERE chart = ?1 ORDER BY at")?;
+            Ok(statement.query_map([chart], |row| row.get(0))?.collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+}
