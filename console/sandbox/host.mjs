@@ -14,19 +14,22 @@ function facts({ name, os, engine, diskFree }) {
   const docker = { version: engine, api_min: '1.24', api_max: '1.51', api: '1.51', storage_driver: 'overlay2', firewall_backend: 'iptables', cgroup_version: '2', live_restore: true, root_dir: '/var/lib/docker', host_access: true };
   const disk = [{ mount: '/var/lib/docker', total_bytes: 160 * GIB, free_bytes: diskFree, fs: 'ext4' }];
   const network = { public_ips: [`192.0.2.${name.replace(/\D/g, '') || 100}`], wg: { mode: 'userspace' }, ingress: true };
-  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, ...network, docker: engine ? docker : undefined };
+  return { hostname: name, kernel: '6.12.48', arch: 'x86_64', os_release: os, cpu_count: 4, memory_bytes: 16 * GIB, disk, ...network, telemetry: true, docker: engine ? docker : undefined };
 }
 
 const identity = ({ name }) => ({ machine_id: `machine-${name}`, instance_id: `instance-${name}`, wg_public_key: digest(name, 'base64') });
 
-function replicaReport(spec, { faults, startedAt }) {
+const resolve = (tags, image) => tags?.[image.split('/').at(-1)];
+
+function replicaReport(spec, { faults, startedAt, tags }) {
   const { replica_id, service_id, release_id, spec_hash, image } = spec;
   const created = { replica_id, service_id, release_id, spec_hash, health: 'none', oom_killed: false, restarts: 0, container_id: digest(replica_id, 'hex') };
   if (image.ref.includes('no-such')) return { ...created, container_id: null, state: 'failed', last_error: `pull access denied for ${image.ref}` };
   if (spec.desired !== 'running') return { ...created, state: 'exited' };
   const running = { ...created, state: 'running', health: 'healthy', started_at: startedAt, ip: spec.networks?.[0]?.ip };
   if (image.ref.includes('beta')) return { ...running, state: 'unhealthy', health: 'unhealthy', last_error: 'GET /healthz returned 500' };
-  return { ...running, ...faults[replica_id] };
+  const pulled = resolve(tags, image.ref);
+  return { ...running, resolved_image: pulled && { digest: image.digest ?? pulled }, ...faults[replica_id] };
 }
 
 function meshLink({ host_id, endpoints }, { linkState = 'up', samples }) {
@@ -43,7 +46,10 @@ export class Host {
   #online = false;
   #subscriptions = new Map();
 
-  /** `faults` overrides replica reports by ID. A `stalled` host does not apply its desired state. `upgrade` is how upgrades end. */
+  /**
+   * `faults` overrides replica reports by ID. A `stalled` host does not apply its desired state. `upgrade` is how upgrades end.
+   * `tags` has the registry's digests by "name:tag", and `canaries` the requests by stage ID.
+   */
   constructor(state) {
     const hardware = { cpu: 0.31, memoryFree: 9 * GIB, diskFree: 92 * GIB };
     this.state = { os: 'Debian GNU/Linux 13 (trixie)', engine: '29.1.3', version: '0.1.0', ...hardware, startedAt: now(), replicas: [], faults: {}, lines: [], samples: 0, ...state };
@@ -101,7 +107,7 @@ export class Host {
   #hello() {
     const { state } = this;
     this.#send('hello', {
-      protocol: { major: 1, minor: 0 }, features: ['logs', 'builds', 'jobs', 'upgrade'], agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
+      protocol: { major: 1, minor: 0 }, features: ['logs', 'builds', 'jobs', 'upgrade', 'image_check'], agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
       identity: { ...identity(state), boot_id: 'boot-1', session_secret_prev: state.secret }, time_at: now(), facts: facts(state),
       epoch: state.desired?.epoch, generation: state.desired?.generation ?? 0, section_hashes: {}, from_cache: false,
       replicas: state.replicas.map((spec) => replicaReport(spec, state)), replicas_known: true, foreign: { containers: 0, networks: 0, ports: [] },
@@ -134,6 +140,10 @@ export class Host {
         return this.tasks.finish(data.id, { status: 'cancelled' });
       case 'upgrade':
         return this.#send('upgrade_status', { upgrade_id: data.upgrade_id, phase: 'upgraded', version: '0.2.0', ...this.state.upgrade });
+      case 'image_check': {
+        const found = resolve(this.state.tags, data.image);
+        return this.#send('image_checked', { image: data.image, digest: found, error: found ? '' : 'manifest unknown' }, id);
+      }
       case 'error':
         return console.error(`host ${this.state.name} received ${JSON.stringify(data)}`);
     }
@@ -158,7 +168,7 @@ export class Host {
     state.replicas = specs;
     const replicas = specs.map((spec) => replicaReport(spec, state));
     this.#send('state_applied', { epoch, generation, result: items.length > 0 ? 'partial' : 'applied', sections, items, replicas, removed, duration_ms: 1 });
-    this.#send('ingress_status', { backends: [], access_rules: true });
+    this.#send('ingress_status', { backends: [], access_rules: true, canaries: state.canaries ?? {} });
     // No CA is contacted: an order fails unless the state holds a certificate to answer it with.
     for (const { cert_id, name } of state.desired.ingress?.acme?.orders ?? []) {
       if (state.certificate) this.#send('cert_issued', { cert_id, ...state.certificate });

@@ -21,7 +21,7 @@
         <td>
           <StatusMark kind="deployed" word={one.state} />
           {#if one.waits_for}<span class="more small muted">waiting for <bdi>{visible(one.waits_for)}</bdi></span>{/if}
-          {#if one.reason}<span class="more small why"><bdi>{visible(one.reason)}</bdi></span>{/if}
+          {#if one.reason}<span class="more small" class:why={one.state !== 'done'}><bdi>{visible(one.reason)}</bdi></span>{/if}
         </td>
         <td>{stepWords(one)}</td>
         <td>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { deploymentHref, projectHref } from '../lib/router.svelte';
   import type { Deployment } from '../lib/services';
-  import { oneLine, visible } from '../lib/text';
+  import { oneLine, shortDigests, visible } from '../lib/text';
   import Age from './Age.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
@@ -23,7 +23,7 @@
   {:else if id === 'project'}<a href={projectHref(one.project)}>{one.project}</a>
   {:else if id === 'services'}{namesOf(one)}
   {:else if id === 'started'}<Age time={one.created_at} /> <span class="muted by">by {oneLine(one.created_by, 60)}</span>
-  {:else}<bdi>{visible(one.message)}</bdi>{/if}
+  {:else}<bdi>{visible(shortDigests(one.message))}</bdi>{/if}
 {/snippet}
 
 <Table caption="Deployments" {columns} rows={deployments} key={(one) => one.id} {cell} has={(id, one) => id !== 'why' || one.message !== ''} none="None yet" />

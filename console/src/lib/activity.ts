@@ -43,7 +43,8 @@ function factList({ action, before, after }: Change): unknown[] {
   if (action === 'assignment.create') return [revision, `for ${now.selector || 'every agent'}`];
   if (action === 'assignment.release') return [revision, typeof now.released === 'number' && `to ${count(now.released, 'agent')}`];
   if (action === 'agent.pin') return [`${now.config} ${revision}`];
-  if (action.endsWith('.change')) {
+  if (action === 'deployment.approve') return [plain(now.stages)];
+  if (action.endsWith('.change') || action === 'app-telemetry.set') {
     return Object.keys(now).filter((key) => plain(old[key]) !== plain(now[key])).map((key) => `${key.replaceAll('_', ' ')}${typeof now[key] === 'object' || plain(now[key]).length > 60 ? '' : ` ${key in old ? `from ${plain(old[key])} ` : ''}to ${plain(now[key])}`}`);
   }
   if (action.startsWith('assignment.')) return [revision, fieldsOf(now.pause).text ?? now.reason];

@@ -1,7 +1,7 @@
 // Client for alerts, their rules, silences and channels.
 import { api } from './api';
 import type { Schema } from './openapi';
-import { hostHref, serviceHref } from './router.svelte';
+import { hostHref, projectHref, serviceHref } from './router.svelte';
 
 export type Alert = Schema['Alert'];
 export type AlertRule = Schema['AlertRule'];
@@ -35,6 +35,7 @@ export function alertHref({ rule, subject, project, host }: Alert): string {
   switch (rule) {
     case 'service_down': case 'service_degraded': return serviceHref(project ?? '', subject.slice(subject.indexOf('/') + 1));
     case 'host_offline': case 'disk_filling': return hostHref({ name: host ?? subject });
+    case 'image_outdated': case 'image_check_failed': return projectHref(project ?? '');
     case 'job_failed': return of('/jobs');
     case 'backup_overdue': return of('/volumes');
     case 'certificate_expiring': return '/domains';

@@ -16,6 +16,7 @@ export const audit = {
 const PAGES: Record<string, string> = {
   user: '/settings', 'api-token': '/settings/tokens', token: '/settings/tokens', webhook: '/settings/webhooks', registry: '/settings/registries', 'config-secret': '/secrets', 'ingress-certificate': '/domains',
   'alert-channel': '/alerts/channels', 'alert-rule': '/alerts/rules', silence: '/alerts', source: '/sources', 'sso-group': '/settings/sign-in', 'ci-rule': '/settings/tokens',
+  'app-telemetry': '/settings/telemetry',
 };
 
 /** The page of the console for the object of an entry; null when it has none. */
@@ -73,6 +74,7 @@ const DONE: Record<string, string> = {
   'domain-rules.change': 'changed the access rules of', 'domain-rules.remove': 'removed the access rules of', 'dns-provider.set': 'set', 'dns-provider.remove': 'removed',
   'source.set': 'set', 'source.remove': 'removed', 'source.sync': 'synced', 'source.request-sync': 'requested a sync of', 'source.approve': 'approved a commit of',
   'project.export': 'read the source of', 'project.set-variables': 'changed the variables of', 'service.restart': 'restarted', 'service.stop': 'stopped', 'service.start': 'started',
+  'deployment.approve': 'approved a canary stage of', 'project.update-images': 'updated the images of', 'app-telemetry.set': 'changed',
 };
 
 /** What a filter can be, with the words that it is known by. */
@@ -98,7 +100,7 @@ const KINDS: Record<string, string> = {
   'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
   config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
   'alert-channel': 'alert channel', 'alert-rule': 'alert rule', 'approval-rule': 'approval rule', 'client-ca': 'client CA', 'ci-rule': 'CI rule', 'dns-provider': 'DNS provider',
-  'sso-provider': 'identity provider', 'sso-group': 'group', 'password-login': 'password login',
+  'sso-provider': 'identity provider', 'sso-group': 'group', 'password-login': 'password login', 'app-telemetry': 'app telemetry',
 };
 
 /** "configuration web", "assignment 7". */

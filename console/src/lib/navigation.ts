@@ -36,7 +36,7 @@ export const SECTIONS: NavSection[] = [
   { label: 'Activity', icon: History, group: 'Administration', tabs: { '/activity': 'Activity' }, details: [] },
   {
     label: 'Settings', icon: Settings, group: 'Administration', details: [],
-    tabs: { '/settings': 'Users', '/settings/sign-in': 'Sign-in', '/settings/tokens': 'Tokens', '/settings/registries': 'Registries', '/settings/webhooks': 'Webhooks', '/settings/server': 'Server', '/settings/account': 'Account' },
+    tabs: { '/settings': 'Users', '/settings/sign-in': 'Sign-in', '/settings/tokens': 'Tokens', '/settings/registries': 'Registries', '/settings/telemetry': 'App telemetry', '/settings/webhooks': 'Webhooks', '/settings/server': 'Server', '/settings/account': 'Account' },
   },
 ];
 

@@ -142,6 +142,25 @@ const ALERT: Record<Schema['AlertState'], Mark> = {
   resolved: { word: 'resolved', shape: 'check', tone: 'ok', means: 'its condition has ended' },
 };
 
+const CANARY: Record<Schema['CanaryState'], Mark> = {
+  pending: { word: 'pending', shape: 'ring', tone: 'idle', means: 'has not started' },
+  soaking: { word: 'soaking', shape: 'arrow', tone: 'info', means: 'the releases are being compared' },
+  'too little traffic': { word: 'too little traffic', shape: 'half', tone: 'warn', means: 'waiting for more requests, or for approval' },
+  'awaiting approval': { word: 'awaiting approval', shape: 'diamond', tone: 'warn', means: 'continues when an operator approves' },
+  passed: { word: 'passed', shape: 'check', tone: 'ok', means: 'errors and latency stayed within the limits' },
+  'not judged': { word: 'not judged', shape: 'barred', tone: 'warn', means: 'ended with too few requests to compare the releases' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'caused the deployment to roll back' },
+  cancelled: { word: 'cancelled', shape: 'dash', tone: 'idle', means: 'the deployment ended first' },
+};
+
+const IMAGE: Record<Schema['ImageUpdateState'], Mark> = {
+  'not checked': { word: 'not checked', shape: 'ring', tone: 'idle', means: 'the tag has not been checked since this release' },
+  'up to date': { word: 'up to date', shape: 'check', tone: 'ok', means: 'the tag points to the running image' },
+  'update available': { word: 'update available', shape: 'diamond', tone: 'warn', means: 'the tag has moved to another image' },
+  'check failed': { word: 'check failed', shape: 'cross', tone: 'bad', means: 'the tag could not be looked up' },
+  'no registry tag': { word: 'no registry tag', shape: 'dash', tone: 'idle', means: 'the image is built, named by digest or in no registry' },
+};
+
 type Look = Omit<Mark, 'word'>;
 const WAITING: Look = { shape: 'ring', tone: 'idle', means: 'waiting to start' };
 const BUSY: Look = { shape: 'arrow', tone: 'info', means: 'in progress' };
@@ -163,7 +182,7 @@ const TASK = Object.fromEntries(Object.entries(PROGRESS).map(([state, look]) => 
 
 const ALL = {
   agent: AGENT, health: HEALTH, config: CONFIG, assignment: ASSIGNMENT, outcome: OUTCOME, host: HOST, replica: REPLICA, service: SERVICE, deployment: DEPLOYMENT,
-  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST, task: TASK, alert: ALERT,
+  deployed: DEPLOYED, mesh: MESH, certificate: CERTIFICATE, trust: TRUST, task: TASK, alert: ALERT, canary: CANARY, image: IMAGE,
 };
 /** The words for where agents stand with their configuration, as filters offer them. */
 export const CONFIG_STATES = Object.keys(CONFIG);

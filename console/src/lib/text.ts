@@ -64,5 +64,5 @@ export const wordsOf = (text: string): string[] => text.split(/[\s,]+/).filter(B
 /** The lines that are not blank, trimmed. */
 export const linesOf = (text: string): string[] => text.split('\n').map((line) => line.trim()).filter(Boolean);
 
-/** Cuts the digests in image references to seven digits, enough to tell two builds apart. */
-export const shortDigests = (text: string): string => text.replace(/@sha(?:256|512):([0-9a-f]{7})[0-9a-f]+/g, '@$1');
+/** Cuts the digests in image references and sentences to seven digits, enough to tell two builds apart. */
+export const shortDigests = (text: string): string => text.replace(/(?:@|(?<= ))sha(?:256|512):([0-9a-f]{7})[0-9a-f]+/g, '@$1');

@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import CanaryStages from '../components/CanaryStages.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import DeployedTable from '../components/DeployedTable.svelte';
   import Fault from '../components/Fault.svelte';
@@ -27,7 +28,7 @@
   let asking = $state(false);
   const one = $derived(watched.value);
   const took = $derived(one && tookWords(one));
-  const reasons = $derived(one?.services.filter((service) => service.reason && !one.reason?.includes(service.reason)) ?? []);
+  const reasons = $derived(one?.services.filter((service) => service.state !== 'done' && service.reason && !one.reason?.includes(service.reason)) ?? []);
   const facts = $derived<Fact[]>(one ? [
     { name: 'Project', value: of },
     { name: 'Message', value: one.message || 'none' },
@@ -67,6 +68,7 @@
       {#if one.state === 'running'}
         <div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton></div>
       {/if}
+      <CanaryStages {id} running={one.state === 'running'} />
       <Section title="Services" aside={number(one.services.length)}><DeployedTable deployment={one} /></Section>
       <Section title="Details"><KeyValues {facts} /></Section>
       <AsCommand

@@ -4,6 +4,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
+  import ImageUpdates from '../components/ImageUpdates.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import ProjectMap from '../components/ProjectMap.svelte';
@@ -54,6 +55,7 @@
       <Section title="Services" aside={number(project.services.length)}>
         {#if project.services.length > 0}<ServiceTable services={project.services} {deployments} caption="Services of {name}" />{:else}<p class="muted small">None yet</p>{/if}
       </Section>
+      {#if project.services.length > 0}<Section title="Image updates"><ImageUpdates project={name} deploying={Boolean(project.deployment)} /></Section>{/if}
       <div class="two">
         <div>
           <Section title="Variables"><ProjectVariables project={name} /></Section>
@@ -77,7 +79,7 @@
       <RemoveProject {project} />
       <AsCommand
         command="muster projects show {shellQuote(name)}" call={curl(window.location.origin, `${api.base}${projectPath(name)}`)}
-        more={[{ name: 'secrets', text: `muster secrets list ${shellQuote(name)}` }, { name: 'set a secret', text: `muster secrets set ${shellQuote(`${name}/NAME`)} < FILE` }, { name: 'remove', text: `muster projects rm ${shellQuote(name)}` }]} />
+        more={[{ name: 'secrets', text: `muster secrets list ${shellQuote(name)}` }, { name: 'set a secret', text: `muster secrets set ${shellQuote(`${name}/NAME`)} < FILE` }, { name: 'images', text: `muster images check ${shellQuote(name)}` }, { name: 'remove', text: `muster projects rm ${shellQuote(name)}` }]} />
     {:else if !watched.error}<p class="muted" role="status">Loading project</p>{/if}
   {/if}
 </div>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import AccountSecurity from '../components/AccountSecurity.svelte';
   import ApiTokens from '../components/ApiTokens.svelte';
+  import AppTelemetrySettings from '../components/AppTelemetrySettings.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CiRules from '../components/CiRules.svelte';
   import EnrolTokens from '../components/EnrolTokens.svelte';
@@ -35,6 +36,7 @@
       {#if !session.whyNot('admin')}<Section title="CI trust rules"><CiRules /></Section>{/if}
     {:else if tab === 'registries'}<Section title="Registry credentials"><RegistryList /></Section>
     {:else if tab === 'webhooks'}<Section title="Webhooks">{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<Webhooks />{/if}</Section>
+    {:else if tab === 'telemetry'}<AppTelemetrySettings />
     {:else if tab === 'server'}<ServerStatus />
     {:else if tab === 'account'}<AccountSecurity />
     {:else if tab === 'sign-in'}{#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')}</p>{:else}<SignInSettings />{/if}
@@ -47,7 +49,7 @@
   </div>
   <AsCommand
     command="muster users create NAME --role operator" call={curl(window.location.origin, `${api.base}/users`)}
-    more={[{ name: 'enrolment', text: 'muster tokens list' }, { name: 'token', text: 'muster api-tokens create LABEL --role viewer' }, { name: 'registry', text: 'muster registries set REGISTRY -u USER' }, { name: 'webhooks', text: 'muster webhooks list' }]} />
+    more={[{ name: 'enrolment', text: 'muster tokens list' }, { name: 'token', text: 'muster api-tokens create LABEL --role viewer' }, { name: 'registry', text: 'muster registries set REGISTRY -u USER' }, { name: 'telemetry', text: 'muster telemetry set --endpoint URL' }, { name: 'webhooks', text: 'muster webhooks list' }]} />
 </div>
 
 <style>
