@@ -11,7 +11,8 @@
 </script>
 
 <script lang="ts">
-  import { visible } from '../lib/text';
+  import { shortDigests, visible } from '../lib/text';
+  import Fingerprint from './Fingerprint.svelte';
 
   const { facts }: { facts: Fact[] } = $props();
 </script>
@@ -22,6 +23,7 @@
     <dd class:mono={fact.code}>
       {#if typeof fact.value === 'function'}{@render fact.value()}
       {:else if fact.value === null || fact.value === ''}<span class="muted">not reported</span>
+      {:else if typeof fact.value === 'string' && shortDigests(fact.value) !== fact.value}<Fingerprint name={visible(shortDigests(fact.value))} text={fact.value} />
       {:else}<bdi>{visible(String(fact.value))}</bdi>{/if}
     </dd>
   {/each}

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { changeWords, toReleaseWords } from '../lib/service-words';
   import type { Release } from '../lib/services';
-  import { number, oneLine, visible } from '../lib/text';
+  import { number, oneLine, shortDigests, visible } from '../lib/text';
   import Age from './Age.svelte';
 
   interface Props {
@@ -29,7 +29,7 @@
           {:else if why === null}<button type="button" class="button back" onclick={() => onback(release)}>{toReleaseWords(release.number, current)}</button>{/if}
         {/if}
       </div>
-      <p class="mono"><bdi>{oneLine(release.image, 160)}</bdi></p>
+      <p class="mono"><bdi>{oneLine(shortDigests(release.image), 160)}</bdi></p>
       {#each release.changes as change, at (at)}<p class="small mono"><bdi>{visible(changeWords(change))}</bdi></p>{/each}
       <p class="muted small"><Age time={release.created_at} /> by {oneLine(release.author, 60)}{#if release.message}: <bdi>{oneLine(release.message, 200)}</bdi>{/if}</p>
     </li>

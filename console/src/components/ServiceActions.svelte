@@ -6,7 +6,7 @@
   import { services, type Deployment, type Release, type Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
-  import { count, oneLine, visible } from '../lib/text';
+  import { count, oneLine, shortDigests, visible } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Notice from './Notice.svelte';
@@ -78,7 +78,7 @@
 
 {#if target}
   <ConfirmDialog title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
-    <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(target.image, 120)}</bdi>), one replica at a time. If a new replica fails, the current release is restored.</p>
+    <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(shortDigests(target.image), 120)}</bdi>), one replica at a time. If a new replica fails, the current release is restored.</p>
     {#if steps.some((step) => step.changes.length > 0)}
       <p>{isBack ? 'Changes to revert:' : 'Changes to apply:'}</p>
       <ul class="small">{#each steps as step (step.number)}{#each step.changes as change, at (at)}<li><span class="muted">release {step.number}</span> <bdi>{visible(changeWords(change))}</bdi></li>{/each}{/each}</ul>

@@ -3,7 +3,7 @@
   import { deploymentHref, hostHref, serviceHref } from '../lib/router.svelte';
   import { hostsOf } from '../lib/service-words';
   import type { Deployment, Service } from '../lib/services';
-  import { number, oneLine } from '../lib/text';
+  import { number, oneLine, shortDigests } from '../lib/text';
   import Age from './Age.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
@@ -31,7 +31,7 @@
   {#if id === 'name'}<a href={serviceHref(service.project, service.name)} data-row>{service.name}</a>
   {:else if id === 'state'}<StatusMark kind="service" word={service.state} />
   {:else if id === 'ready'}{number(service.ready)} <span class="muted">of {number(service.wanted)}</span>
-  {:else if id === 'image'}{@render image(oneLine(service.image, 120))}
+  {:else if id === 'image'}{@render image(oneLine(shortDigests(service.image), 120))}
   {:else if id === 'release'}{service.release ?? '–'}
   {:else if id === 'ports'}{#each service.ports as port (port)}<span class="one">{oneLine(port, 60)}</span>{:else}<span class="muted">none</span>{/each}
   {:else if id === 'hosts'}

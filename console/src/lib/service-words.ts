@@ -1,6 +1,6 @@
 // What services, deployments and plans are in words. The words for states are those of states.ts.
 import type { DeployedService, Deployment, Plan, Release, Replica, Service } from './services';
-import { count, number, oneLine } from './text';
+import { count, number, oneLine, shortDigests } from './text';
 import { span } from './time';
 
 /** What a replica is called: "web-3" inside its service or project, "shop/web-3" elsewhere. */
@@ -114,7 +114,7 @@ export function scaleWords(service: Service, replicas: number): string {
 
 /** A line of a plan or release. The server words additions and removals as "comes" and "goes". */
 export function changeWords(change: string): string {
-  return change.replace(/ comes$/, ' added').replace(/ goes$/, ' removed');
+  return shortDigests(change).replace(/ comes$/, ' added').replace(/ goes$/, ' removed');
 }
 
 /** What lies between two releases: what each of them changed, the newest first. */
