@@ -18,7 +18,11 @@ async function lifecycle(page, server) {
   await rejected(page, 422, () => press(page, 'Add'));
   await look(page, 'the domain dialog');
   await page.getByLabel('Domain name').fill(NAME);
+  await page.getByLabel('Largest request body').fill('2');
+  await page.getByLabel('Response timeout').fill('7');
   await confirm(page, 'Add');
+  const [added] = (await server.api('GET', '/domains')).items;
+  assert.deepEqual([added.max_body_bytes, added.timeout_ms], [2 * 2 ** 20, 7000]);
   const row = page.locator(`tr[data-key="${NAME}"]`);
   await row.getByText('DNS points to another address').waitFor();
   await summary(page, '1 domain; 1 with problems.');

@@ -13,10 +13,12 @@
   $effect(() => list.follow());
   const form = $state({ name: '', path: '/', port: null as number | null, https: true, protocol: 'http' as Schema['DomainProtocol'], strip_path: false });
   let target = $state('');
+  let mebibytes = $state<number | null>(null);
+  let seconds = $state<number | null>(null);
 
   function add(): Promise<void> {
     const [project = '', service = ''] = target.split('/');
-    return ingress.addDomain({ ...form, name: form.name.trim(), project, service }).then(ondone);
+    return ingress.addDomain({ ...form, name: form.name.trim(), project, service, max_body_bytes: mebibytes && mebibytes * 2 ** 20, timeout_ms: seconds && seconds * 1000 }).then(ondone);
   }
 </script>
 
@@ -35,6 +37,8 @@
     <label>Backend protocol
       <select class="field" bind:value={form.protocol}><option value="http">HTTP/1.1 and WebSocket</option><option value="h2c">HTTP/2 and gRPC</option></select>
     </label>
+    <label>Largest request body (MiB, 0 for no limit) <input class="field" type="number" min="0" placeholder="default" bind:value={mebibytes} /></label>
+    <label>Response timeout (seconds) <input class="field" type="number" min="1" placeholder="default" bind:value={seconds} /></label>
     <label><input type="checkbox" bind:checked={form.https} /> Serve HTTPS with an automatic certificate</label>
     <label><input type="checkbox" bind:checked={form.strip_path} /> Strip the prefix before forwarding</label>
   </div>

@@ -1,7 +1,7 @@
 <!-- Where backups are stored, and the key that decrypts them. -->
 <script lang="ts">
   import { session } from '../lib/session.svelte';
-  import { oneLine } from '../lib/text';
+  import { count, oneLine } from '../lib/text';
   import { volumes, type Target } from '../lib/volumes';
   import ActButton from './ActButton.svelte';
   import CodeView from './CodeView.svelte';
@@ -10,24 +10,36 @@
   import Table from './Table.svelte';
 
   const { targets, ondone }: { targets: Target[]; ondone: () => void } = $props();
-  const COLUMNS = [{ id: 'name', head: 'Target', least: 100 }, { id: 'location', head: 'Location', least: 260, fold: 1, label: '', class: 'mono' }, { id: 'controls', head: 'Actions', least: 76 }];
+  const COLUMNS = [{ id: 'name', head: 'Target', least: 100 }, { id: 'location', head: 'Location', least: 260, fold: 1, label: '', class: 'mono' }, { id: 'controls', head: 'Actions', least: 130 }];
   const EMPTY = { name: '', location: '', endpoint: '', region: '', access_key_id: '', secret_access_key: '', ca_pem: '' };
   let form = $state<typeof EMPTY | null>(null);
   let removing = $state.raw<Target | null>(null);
+  let scanning = $state.raw<Target | null>(null);
+  let scanned = $state('');
   let exporting = $state(false);
   let key = $state<string | null>(null);
   const role = $derived(session.whyNot('admin'));
   const save = ({ name, ...fields }: typeof EMPTY) => volumes.setTarget(name, fields).then(ondone);
+
+  async function scan(target: Target): Promise<void> {
+    const { length } = await volumes.scanTarget(target);
+    scanned = `Scanned ${target.name}: ${length > 0 ? `started to verify ${count(length, 'backup')}` : 'nothing new to verify'}.`;
+    ondone();
+  }
 </script>
 
 {#snippet cell(id: string, target: Target)}
   {#if id === 'name'}{target.name}
   {:else if id === 'location'}{oneLine(target.location)}{target.endpoint ? ` at ${oneLine(target.endpoint)}` : ''}
-  {:else if target.name === 'server'}<span class="muted">built in</span>
-  {:else if !role}<button type="button" class="button plain danger" aria-label="Remove {target.name}" onclick={() => (removing = target)}>Remove</button>{/if}
+  {:else}
+    {#if !session.scope && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Scan {target.name}" onclick={() => (scanning = target)}>Scan</button>{/if}
+    {#if target.name === 'server'}<span class="muted">built in</span>
+    {:else if !role}<button type="button" class="button plain danger" aria-label="Remove {target.name}" onclick={() => (removing = target)}>Remove</button>{/if}
+  {/if}
 {/snippet}
 
 <Table caption="Backup targets" columns={COLUMNS} rows={targets} key={(target) => target.name} {cell} />
+{#if scanned}<p class="small" role="status">{scanned}</p>{/if}
 {#if key}
   <Notice tone="warn" title="Backup key">
     <p>Store it away from this server. It decrypts every backup.</p>
@@ -53,6 +65,12 @@
       <label>CA certificate (PEM, optional) <textarea class="field mono" rows="2" bind:value={target.ca_pem}></textarea></label>
       <p class="muted">The server writes, reads and deletes a test object before it saves the target.</p>
     </div>
+  </ConfirmDialog>
+{/if}
+{#if scanning}
+  {@const target = scanning}
+  <ConfirmDialog title="Scan the target {target.name}?" action="Scan target" act={() => scan(target)} onclose={() => (scanning = null)}>
+    <p>The server compares the target's files with its list of backups, and verifies those that are unknown or seem lost.</p>
   </ConfirmDialog>
 {/if}
 {#if removing}

@@ -11,7 +11,7 @@ test('a token is made for a day and shown with the line that uses it', async () 
   await fireEvent.input(getByLabelText('Label'), { target: { value: ' eu ' } });
   await fireEvent.submit(getByRole('button', { name: 'Create token' }).closest('form')!);
   await findByText("export OPAMP_TOKEN='t'\\''ok'");
-  expect(create).toHaveBeenCalledWith('eu', 86_400);
+  expect(create).toHaveBeenCalledWith('eu', 86_400, { agent_labels: {}, agent_expiry_seconds: null });
   vi.restoreAllMocks();
 });
 

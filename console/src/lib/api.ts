@@ -109,8 +109,8 @@ export class Api {
     return this.#call('DELETE', `/agents/${encodeURIComponent(uid)}`);
   }
 
-  createToken(label: string, expiresInSeconds: number): Promise<CreatedToken> {
-    return this.#call('POST', '/tokens', { label, expires_in_seconds: expiresInSeconds });
+  createToken(label: string, expiresInSeconds: number | null, agents: Pick<Schema['NewToken'], 'agent_labels' | 'agent_expiry_seconds'>): Promise<CreatedToken> {
+    return this.#call('POST', '/tokens', { label, expires_in_seconds: expiresInSeconds, ...agents });
   }
 
   /** Opens the event stream; the caller reads its body. */

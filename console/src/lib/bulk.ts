@@ -29,10 +29,17 @@ async function uidsOf(chosen: Chosen): Promise<string[]> {
   return found.map((agent) => agent.instance_uid);
 }
 
-export async function labelAgents(chosen: Chosen, set: Record<string, string>, remove: string[]): Promise<Schema['LabelOutcome']> {
+async function targetOf(chosen: Chosen): Promise<{ agents: string[] } | { selector: string }> {
   const selector = selectorOf(chosen);
-  const who = selector === null ? { agents: await uidsOf(chosen) } : { selector };
-  return (await api.write<Schema['LabelOutcome']>('POST', '/labels', { ...who, set, remove })).value;
+  return selector === null ? { agents: await uidsOf(chosen) } : { selector };
+}
+
+export async function forgetAgents(chosen: Chosen, dry_run: boolean): Promise<Schema['ForgottenAgents']> {
+  return (await api.write<Schema['ForgottenAgents']>('POST', '/agents/forget', { ...(await targetOf(chosen)), dry_run })).value;
+}
+
+export async function labelAgents(chosen: Chosen, set: Record<string, string>, remove: string[]): Promise<Schema['LabelOutcome']> {
+  return (await api.write<Schema['LabelOutcome']>('POST', '/labels', { ...(await targetOf(chosen)), set, remove })).value;
 }
 
 const KEY = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/;

@@ -27,6 +27,7 @@ export const volumes = {
   restore: async (request: NewRestore, dry_run = false) => (await api.write<Restore>('POST', '/restores', { ...request, dry_run })).value,
   targets: () => items<Target>('/backup-targets'),
   setTarget: (name: string, fields: Record<string, string>) => api.write('PUT', targetPath(name), Object.fromEntries(Object.entries(fields).filter(([, value]) => value))),
+  scanTarget: async ({ name }: Target) => (await api.write<Schema['BackupList']>('POST', `${targetPath(name)}/scan`)).value.items,
   removeTarget: ({ name }: Target) => api.write('DELETE', targetPath(name)),
   exportKey: async () => (await api.write<Schema['BackupKey']>('POST', '/backup-key/export')).value.identity,
 };

@@ -15,7 +15,7 @@
   import { inScope, scope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
-  import { bytes, count, oneLine } from '../lib/text';
+  import { bytes, count, oneLine, shortDigests } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   type Image = Schema['Image'];
@@ -29,9 +29,11 @@
   const images = $derived((list?.items ?? []).filter((image) => inScope({ project: image.repository.split('/')[0] ?? '' })));
   let deleting = $state.raw<Image | null>(null);
   let pruning = $state(false);
+  let hours = $state<number | null>(24);
+  let releases = $state<number | null>(null);
   const reference = (image: Image): string => `${image.repository}@${image.digest}`;
   const remove = (image: Image) => api.write('DELETE', `/images?${new URLSearchParams({ reference: reference(image) })}`).finally(() => watched.soon());
-  const prune = async (dry_run: boolean) => (await api.write<Schema['PrunedImages']>('POST', '/images/prune', { dry_run })).value;
+  const prune = async (dry_run: boolean) => (await api.write<Schema['PrunedImages']>('POST', '/images/prune', { dry_run, older_than_seconds: Math.round((hours ?? 24) * 3600), keep_releases: releases })).value;
 </script>
 
 {#snippet cell(id: string, image: Image)}
@@ -62,12 +64,16 @@
 {#if deleting}
   {@const image = deleting}
   <ConfirmDialog title="Delete this image?" action="Delete image" danger command="muster images rm {shellQuote(reference(image))}" act={() => remove(image)} onclose={() => (deleting = null)}>
-    <p><span class="mono">{reference(image)}</span> and its tags can no longer be pulled.</p>
+    <p><span class="mono">{shortDigests(reference(image))}</span> and its tags can no longer be pulled.</p>
   </ConfirmDialog>
 {/if}
 {#if pruning}
-  <ConfirmDialog title="Prune unused images?" action="Prune" danger command="muster images prune" act={() => prune(false).finally(() => watched.soon())} onclose={() => (pruning = false)}>
-    <p>Images that a release uses, tags that users pushed and anything from the last 24 hours are kept.</p>
+  <ConfirmDialog title="Prune unused images?" action="Prune" danger command="muster images prune --older-than {hours ?? 24}h{releases === null ? '' : ` --keep-releases ${releases}`}" act={() => prune(false).finally(() => watched.soon())} onclose={() => (pruning = false)}>
+    <p>Images that run and tags that users pushed are always kept. A short time can fail a push in progress.</p>
+    <div class="form">
+      <label>Keep anything newer than (hours) <input class="field" type="number" min="0" required bind:value={hours} /></label>
+      <label>Releases to keep per service, for rollbacks <input class="field" type="number" min="0" placeholder="all" bind:value={releases} /></label>
+    </div>
     {#await prune(true)}<p class="muted">Checking</p>
     {:then plan}<p>This deletes {count(plan.manifests.length, 'manifest')} and frees {bytes(plan.freed_bytes)}.</p>
     {:catch error}<Fault what="Could not load the plan" {error} />{/await}
