@@ -1,9 +1,8 @@
 // Every screen as axe sees it, on wide and narrow windows, light and dark, with the commands unfolded; and that none is
 // wider than its window.
-import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
-import { fitsWindow, FULL, look, open, uidOf } from './steps.mjs';
+import { fitsWindow, FULL, isPlainText, look, open, uidOf } from './steps.mjs';
 
 /** By default the first two share the axe scans, and every screen must fit a phone. The full suite scans every combination. */
 const LOOKS = [['light', 1440], ['dark', 360], ...(FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
@@ -12,13 +11,6 @@ const LOOKS = [['light', 1440], ['dark', 360], ...(FULL ? [['dark', 1440], ['dar
 async function unfold(page) {
   const twins = page.getByText('CLI and API');
   if ((await twins.count()) > 0 && (await page.getByRole('dialog').count()) === 0) await twins.first().click();
-}
-
-/** Outside files and commands, nothing shows JSON, a hash or the name of an HTTP status until it is unfolded. */
-async function isPlainText(page, where) {
-  const text = await page.evaluate(() => [...document.querySelectorAll('pre, dialog code')].reduce((rest, code) => rest.replace(code.innerText.trim(), ''), document.body.innerText));
-  const found = /[{[]"|(?<![\w-])[0-9a-f]{12,}\b|Bad Request|Unprocessable|Forbidden|Not Found|Precondition Failed|Internal Server Error/.exec(text);
-  assert.equal(found, null, `${where} shows ${found}`);
 }
 
 /** The kinds of agent and the setup tabs that have no screen of their own. */

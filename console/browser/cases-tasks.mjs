@@ -5,9 +5,9 @@ import { ALL_CAPABILITIES, OUTPUT } from '../sandbox/agent.mjs';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
-import { startBackend, startCollector, validate } from './collector.mjs';
-import { fillRates } from './screens.mjs';
-import { confirm, follow, FULL, look, press, rejected, summary, write } from './steps.mjs';
+import { installCollector, startBackend, startCollector, validate } from './collector.mjs';
+import { fillCharts, fillRates } from './screens.mjs';
+import { confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, write } from './steps.mjs';
 
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
@@ -18,10 +18,9 @@ async function firstCollector(page, server, endpoint, connect) {
   await signInTo(page, server, '/');
   await press(page, 'Create token');
   const command = await panel(page, 'install command').getByText('OPAMP_TOKEN=').innerText();
-  assert.match(command, /--server 'ws:/);
+  assert.match(command, server.server.ca ? /--server 'wss:/ : /--server 'ws:/);
   const token = /OPAMP_TOKEN=(\S+)/.exec(command)[1];
-  await page.getByRole('tab', { name: 'Docker' }).click();
-  const report = await connect(await panel(page, 'supervisor.yaml').innerText(), token);
+  const report = await connect(token);
   await page.getByRole('heading', { name: 'Connect (done)' }).waitFor();
   await page.getByText(token).waitFor();
 
@@ -49,7 +48,7 @@ async function firstCollector(page, server, endpoint, connect) {
 }
 
 async function withSimulatedCollector(page, server) {
-  await firstCollector(page, server, 'https://otlp.example.net', async (_, token) => {
+  await firstCollector(page, server, 'https://otlp.example.net', async (token) => {
     await server.addAgent({ n: 1, name: 'otelcol-contrib', token, capabilities: ALL_CAPABILITIES });
     // Unlike Muster's supervisor, this agent must be told where to send its metrics.
     return async () => {
@@ -63,15 +62,26 @@ async function withSimulatedCollector(page, server) {
   await server.waitFor('/assignments', ({ items }) => items.some(({ kind, progress }) => kind === 'telemetry' && progress.applied === 1));
 }
 
-async function withRealCollector(page, server) {
+const onLinux = (page, token) => installCollector(async (archive) => {
+  await page.getByLabel('Also install the Collector').check();
+  await page.getByLabel('Release on GitHub').fill(archive);
+  return panel(page, 'install command').getByText(archive).innerText();
+}, token);
+
+async function asInDocker(page, token) {
+  await page.getByRole('tab', { name: 'Docker' }).click();
+  return startCollector(await panel(page, 'supervisor.yaml').innerText(), token);
+}
+
+const withRealCollector = (start) => async (page, server) => {
   const backend = await startBackend();
   let stop;
   try {
-    await firstCollector(page, server, backend.url, async (settings, token) => void (stop = await startCollector(settings, token)));
+    await firstCollector(page, server, backend.url, async (token) => void (stop = await start(page, token)));
     assert.deepEqual(backend.requests[0], { path: '/v1/metrics', authorization: 'Bearer opensesame' });
 
     await sidebar(page, 'Agents');
-    await page.locator('[data-row]').click();
+    await page.getByRole('link', { name: /^otelcol|^collector/ }).click();
     await press(page, 'Show recent output');
     await panel(page, 'Output').getByText('Everything is ready').waitFor();
 
@@ -83,11 +93,19 @@ async function withRealCollector(page, server) {
     await write(page, 'exporters:\n  debug:\n    intervall: 1s\nreceivers:\n  nop:\nservice:\n  pipelines:\n    metrics: {receivers: [nop], exporters: [debug]}\n');
     await press(page, 'Validate on an agent');
     await page.getByRole('list', { name: 'Problems' }).getByText('collector.yaml:3:5 the agent does not know the key "intervall"').waitFor();
+
+    const { points } = await server.waitFor('/throughput', (history) => history.points.some(({ metrics }) => metrics > 0));
+    await Promise.all([stop(), page.goto('about:blank')]);
+    await server.restart();
+    assert.deepEqual((await server.waitFor('/throughput', (history) => history.points.length > 0)).points.slice(0, points.length), points);
+    await page.goto(server.url);
+    await panel(page, 'Fleet throughput').getByRole('img', { name: /^Metric points\/s over time, peak [\d.]*[1-9]/ }).waitFor();
+    await look(page, 'the fleet throughput');
   } finally {
     await stop?.();
     backend.close();
   }
-}
+};
 
 async function startersAreValid(page, server) {
   await page.setViewportSize({ width: 1440, height: 2000 });
@@ -124,14 +142,18 @@ async function certificate(page, server) {
   const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Download CA certificate')]);
   assert.equal((await text(await file.createReadStream())).trim(), server.server.ca.toString().trim());
   await page.getByLabel('Also install the Collector').check();
-  await panel(page, 'install command').getByText(/otelcol-contrib && .* --server 'wss:/).waitFor();
+  await panel(page, 'install command').getByText(/--server 'wss:.* --collector=0\./).waitFor();
   await press(page, 'Hide checklist');
   await page.reload();
   await page.getByRole('link', { name: 'Connect a Collector' }).waitFor();
 }
 
 async function allIsWell(page, server) {
+  await server.api('POST', '/domains', { name: 'shop.example.net', project: 'shop', service: 'web', https: false });
+  await fillCharts(page);
   await signInTo(page, server, '/');
+  await panel(page, 'Fleet throughput').getByRole('img', { name: 'Spans/s over time' }).waitFor();
+  await panel(page, 'Ingress traffic').getByRole('img', { name: 'Requests/s over time' }).waitFor();
   const list = panel(page, 'Needs attention');
   for (const name of [/^Host eu-2 has \d problems/, /^Host edge-7 is offline$/, '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
   await list.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
@@ -215,6 +237,10 @@ async function lastNight(page, server) {
   await page.getByLabel('Search').fill('');
   await page.getByText('admin pinned agent edge-full on host-09.eu.example.net: node revision 1.').waitFor();
   assert.doesNotMatch(await page.getByRole('main').innerText(), /\{"|[0-9a-f]{12}/);
+  await page.getByLabel('Search').fill('pinned host-09');
+  await page.getByText('1 event that matches.').waitFor();
+  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Export NDJSON')]);
+  assert.equal(JSON.parse(await text(await file.createReadStream())).action, 'agent.pin');
   await page.getByLabel('Search').fill('gateway memory');
   await page.getByText('2 events that match.').waitFor();
   await follow(page.getByRole('listitem').filter({ hasText: 'revision 2, “Give the gateway more memory”' }), 'View diff');
@@ -281,9 +307,59 @@ async function administration(page, server) {
   await page.getByRole('cell', { name: 'leader' }).waitFor();
 }
 
+async function housekeeping(page, server) {
+  await signInTo(page, server, '/connect');
+  await page.getByText('Token options').click();
+  await page.getByLabel('Expires in').fill('');
+  await page.getByLabel('Forget disconnected agents').fill('90');
+  await page.getByLabel('Agent labels').fill('team=shop');
+  await look(page, 'the token options');
+  await press(page, 'Create token');
+  const token = (await server.waitFor('/tokens', ({ items }) => items.length === 2)).items.find(({ label }) => label === 'my-agents');
+  assert.deepEqual([token.expires_at, token.agent_expiry_seconds, token.agent_labels], [null, 5400, { team: 'shop' }]);
+
+  for (const n of [1, 2]) await server.addAgent({ n, name: 'otelcol' });
+  await server.disconnectAgent(1);
+  await server.waitFor('/agents?state=disconnected', ({ total }) => total === 1);
+  await sidebar(page, 'Agents');
+  for (const n of [1, 2]) await rowOf(page, n).getByRole('checkbox').check();
+  await press(page, 'Forget disconnected');
+  await page.getByText('This deletes 1 agent, with labels and pins, and keeps 1 connected agent.').waitFor();
+  await page.getByLabel('Type forget to confirm').fill('forget');
+  await confirm(page, 'Forget');
+  await page.getByText('Forgot 1 agent.').waitFor();
+  assert.deepEqual((await server.api('GET', '/agents')).items.map(({ state }) => state), ['connected']);
+
+  await open(page, '/volumes');
+  await press(page, 'Scan server');
+  await confirm(page, 'Scan target');
+  await page.getByText('Scanned server: nothing new to verify.').waitFor();
+
+  await open(page, '/images');
+  await press(page, 'Prune unused images');
+  await page.getByLabel('Keep anything newer').fill('2');
+  await page.getByLabel('Releases to keep').fill('3');
+  const [request] = await Promise.all([page.waitForRequest((one) => one.postDataJSON()?.dry_run === false), confirm(page, 'Prune')]);
+  assert.deepEqual(request.postDataJSON(), { dry_run: false, older_than_seconds: 7200, keep_releases: 3 });
+}
+
+async function digests(page, server) {
+  await server.addHost({ name: 'eu-1' });
+  for (const digit of 'ab') await deploy(server, 'shop', `services:\n  web:\n    image: nginx@sha256:${digit.repeat(64)}\n`);
+  await signInTo(page, server, '/services');
+  await page.getByText('nginx@bbbbbbb').waitFor();
+  await isPlainText(page, 'the services');
+  await follow(page, 'web');
+  await page.getByText('image nginx@aaaaaaa → nginx@bbbbbbb').waitFor();
+  await isPlainText(page, 'the service');
+  await page.getByRole('group').getByText('nginx@bbbbbbb').click();
+  await page.getByText(`nginx@sha256:${'b'.repeat(64)}`).waitFor();
+}
+
 export const taskCases = [
+  ['task: a real Collector is installed and configured, its data flows, and the chart survives a restart', withRealCollector(onLinux), { empty: true, tls: true }],
   ...(FULL ? [
-    ['task: a real Collector is connected and configured, and its data flows', withRealCollector, { empty: true }],
+    ["task: a real Collector runs with the Docker tab's settings", withRealCollector(asInDocker), { empty: true }],
     ['task: a real Collector accepts the starters', startersAreValid, { empty: true }],
   ] : []),
   ['task: the checklist leads from a token to throughput without YAML', withSimulatedCollector, { empty: true }],
@@ -297,4 +373,6 @@ export const taskCases = [
   ['task: Ctrl-K finds a host, a service, an agent, an action and a page', palette],
   ["task: a project has a map, and its tabs show only what is the project's", project],
   ['task: secrets, ingress settings and the cluster are in the console', administration, { empty: true, refusals: [400] }],
+  ['task: token options, forgetting agents, scanning a target and pruning need no CLI', housekeeping, { empty: true, refusals: [404] }],
+  ["task: an image's digest is short until it is unfolded", digests, { empty: true }],
 ];

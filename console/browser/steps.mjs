@@ -91,3 +91,10 @@ export async function fitsWindow(page, where) {
   const over = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
   assert.equal(over, 0, `${where} is ${over} px wider than the window`);
 }
+
+/** Outside files and commands, nothing shows JSON, a hash or the name of an HTTP status until it is unfolded. */
+export async function isPlainText(page, where) {
+  const text = await page.evaluate(() => [...document.querySelectorAll('pre, dialog code')].reduce((rest, code) => rest.replace(code.innerText.trim(), ''), document.body.innerText));
+  const found = /[{[]"|(?<![\w-])[0-9a-f]{12,}\b|Bad Request|Unprocessable|Forbidden|Not Found|Precondition Failed|Internal Server Error/.exec(text);
+  assert.equal(found, null, `${where} shows ${found}`);
+}
