@@ -117,9 +117,10 @@ async fn a_search_does_not_confirm_what_is_masked_for_a_viewer() {
     let admin = first(&world).await;
     let ann = admin.done("POST", "/users", json!({ "name": "ann", "role": "viewer" })).await;
     let viewer = Operator::log_in(world.console, "ann", ann["password"].as_str().unwrap()).await;
-    let config = json!({ "name": "shop", "files": file(GOOD), "message": "password=opensesame" });
-    admin.done("POST", "/configs", config).await;
-    for (user, text, total) in [(&admin, "SHOP+opens", 1), (&viewer, "shop", 1), (&viewer, "shop+opens", 0)] {
+    admin.done("POST", "/configs", json!({ "name": "shop", "files": file(GOOD) })).await;
+    let found = admin.done("GET", "/audit?q=SHOP", Value::Null).await;
+    let hash = found["items"][0]["after"]["hash"].as_str().unwrap();
+    for (user, text, total) in [(&admin, hash, 1), (&viewer, "shop+admin", 1), (&viewer, hash, 0)] {
         assert_eq!(
             user.done("GET", &format!("/audit?q={text}"), Value::Null).await["total"],
             total,

@@ -230,9 +230,6 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("POST", "/projects/{project}/plan", Operator, compose.clone()),
         ("POST", "/projects/{project}/deployments", Operator, compose),
         ("DELETE", "/projects/{project}", Operator, none.clone()),
-        ("GET", "/projects/{project}/image-updates", Viewer, none.clone()),
-        ("POST", "/projects/{project}/image-updates", Operator, json!({ "digests": {} })),
-        ("POST", "/projects/{project}/image-updates/check", Operator, json!({})),
         ("GET", "/app-telemetry", Viewer, none.clone()),
         ("PATCH", "/app-telemetry", Admin, json!({})),
         ("GET", "/deployments", Viewer, none.clone()),
@@ -260,18 +257,21 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("GET", "/ingress/certificates", Viewer, none.clone()),
         ("POST", "/ingress/certificates", Admin, json!({ "chain_pem": "", "key_pem": "" })),
         ("DELETE", "/ingress/certificates/{id}", Admin, none.clone()),
+    ]
+}
+
+/// The same for registries, images, volumes and backups.
+fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
+    let none = Value::Null;
+    vec![
+        ("GET", "/projects/{project}/image-updates", Viewer, none.clone()),
+        ("POST", "/projects/{project}/image-updates", Operator, json!({ "digests": {} })),
+        ("POST", "/projects/{project}/image-updates/check", Operator, json!({})),
         ("GET", "/registries", Viewer, none.clone()),
         ("GET", "/registry-grants", Viewer, none.clone()),
         ("PATCH", "/registry-grants/{registry}", Admin, json!({})),
         ("PUT", "/registries", Admin, json!({ "registry": "r.example", "username": "a", "password": "b" })),
         ("DELETE", "/registries/{registry}", Admin, none.clone()),
-    ]
-}
-
-/// The same for images, volumes and backups.
-fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
-    let none = Value::Null;
-    vec![
         ("GET", "/images", Viewer, none.clone()),
         ("DELETE", "/images", Operator, none.clone()),
         ("POST", "/images/prune", Admin, json!({})),
