@@ -31,7 +31,7 @@
       </div>
       <p class="mono"><bdi>{oneLine(shortDigests(release.image), 160)}</bdi></p>
       {#each release.changes as change, at (at)}<p class="small mono"><bdi>{visible(changeWords(change))}</bdi></p>{/each}
-      <p class="muted small"><Age time={release.created_at} /> by {oneLine(release.author, 60)}{#if release.message}: <bdi>{oneLine(release.message, 200)}</bdi>{/if}</p>
+      <p class="muted small"><Age time={release.created_at} /> by {oneLine(release.author, 60)}{#if release.message}: <bdi>{oneLine(shortDigests(release.message), 200)}</bdi>{/if}</p>
     </li>
   {/each}
 </ol>
