@@ -2,7 +2,7 @@
 
 All three set forwarded headers and keep connections to one backend, an nginx that returns 1 KiB. None logs requests. wrk runs
 on the wire with 64 keep-alive connections. Rounds alternate between the proxies, and only the proxy's CPU time counts.
-A second route of the ingress has an IP list of 32 ranges, of which the last matches."""
+A second route of the ingress has an IP list of 32 ranges, of which the last matches, and a canary that gets 25% of its requests."""
 
 import os
 import pathlib
@@ -13,6 +13,7 @@ import subprocess
 import sys
 from dataclasses import dataclass, replace
 
+import sockets
 import wire
 from cluster import Cluster
 from pebble import self_signed
@@ -21,6 +22,8 @@ from world import Child, World, check, descendants, wait_for
 TARGETS = {"Caddy": 1.5, "nginx": 0.7}
 RULES_TARGET = 0.9
 PROJECT = "services: {web: {image: 'lab/busybox:1', command: [sleep, '3600'], x-muster: {domains: {name: bench.test, https: false}}}}"
+CANARY = "services: {{web: {{image: 'lab/busybox:1', command: [sleep, '{}'], x-muster: {{canary: {{stages: [25], soak: 1h}}}}}}}}"
+BACKEND = f"server {{ listen 80; return 200 {'x' * 1024}; }}"
 NGINX = "daemon off; worker_processes {workers}; pid {pid}; events {{}} http {{ access_log off; keepalive_requests 100000000; {http} }}"
 NGINX_PROXY = """
 upstream app {{ server {backend}:80; keepalive 256; keepalive_requests 100000000; }}
@@ -90,12 +93,24 @@ def nginx(world: World, name: str, namespace: str, workers: int, http: str) -> C
     return child
 
 
+def start_canary(cluster: Cluster) -> None:
+    """Leaves rules.test in a canary stage. pair.test is a plain route with the same number of backends."""
+    plane = cluster.plane
+    plane.deployed("rules", CANARY.format(3600))
+    ranges = [*(f"192.0.2.{it * 8}/29" for it in range(31)), wire.CLIENT]
+    plane.must("domains", "add", "rules.test", "rules/web", "--no-https", "--allow", ",".join(ranges))
+    plane.deploying("rules", CANARY.format(3601)).line("to soak")
+    plane.deployed("pair", PROJECT.replace("bench.test", "pair.test").replace("image:", "scale: 2, image:"))
+    for host, container in cluster.running("rules", "web") + cluster.running("pair", "web"):
+        namespace = sockets.namespace_of(host, host.engine.inspect(container["Id"]))
+        nginx(cluster.world, container["Id"], namespace, 1, BACKEND)
+
+
 def start(cluster: Cluster) -> list[Proxy]:
     world, [host] = cluster.world, cluster.hosts
     cluster.plane.must("ingress", "set", "--access-log", "false")
     cluster.plane.deployed("bench", PROJECT)
-    ranges = [*(f"192.0.2.{it * 8}/29" for it in range(31)), wire.CLIENT]
-    cluster.plane.must("domains", "add", "rules.test", "bench/web", "--no-https", "--allow", ",".join(ranges))
+    start_canary(cluster)
     [network] = cluster.one("bench", "web")[1]["NetworkSettings"]["Networks"].values()
     # A P-256 key, like that of the fallback certificate that the ingress serves here.
     cert, key = self_signed(world.folder, "bench", f"DNS:bench.test,DNS:{host.ip}")
@@ -105,7 +120,7 @@ def start(cluster: Cluster) -> list[Proxy]:
         "backend",
         cluster.namespace("bench", "web"),
         1,
-        f"server {{ listen 80; return 200 {'x' * 1024}; }}",
+        BACKEND,
     )
     caddyfile = world.folder / "Caddyfile"
     caddyfile.write_text(CADDY.format(**values))
@@ -174,13 +189,14 @@ def main() -> None:
         cluster = Cluster(world, 1, os.environ["LAB_ENGINE"])
         proxies = start(cluster)
         listed = replace(proxies[0], name="IP list", domain="rules.test")
+        pair = replace(proxies[0], name="two replicas", domain="pair.test")
         print(
-            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx | with an IP list |"
+            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx | with an IP list and a canary | the same, to two replicas |"
         )
-        print("|---|--:|--:|--:|--:|--:|--:|")
+        print("|---|--:|--:|--:|--:|--:|--:|--:|")
         for scheme in ("http", "https"):
             results = [
-                {it.name: measure(cluster, it, scheme, seconds) for it in (listed, *proxies)}
+                {it.name: measure(cluster, it, scheme, seconds) for it in (pair, listed, *proxies)}
                 for _ in range(rounds)
             ]
             cells = [
@@ -188,7 +204,7 @@ def main() -> None:
                 for it in proxies
             ]
             comparisons = [("Muster", name, target) for name, target in TARGETS.items()]
-            for own, other, target in [*comparisons, (listed.name, "Muster", RULES_TARGET)]:
+            for own, other, target in [*comparisons, (listed.name, "Muster", RULES_TARGET), (listed.name, pair.name, RULES_TARGET)]:
                 ratio = statistics.median(result[own] / result[other] for result in results)
                 cells.append(
                     f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})"

@@ -1,5 +1,6 @@
 """A control plane with several joined hosts."""
 
+import http.client
 import pathlib
 import shutil
 from collections.abc import Sequence
@@ -66,6 +67,20 @@ class Cluster:
 
     def poll(self, host: Host, port: int, path: str = "/") -> Poller:
         return Poller(self.world, self.lab.wire.path, host.ip, port, path)
+
+    def get(self, host: Host, domain: str, path: str = "/") -> tuple[int, str]:
+        """Requests a domain from a host's ingress over plain HTTP: status and body, or 0 and the error."""
+        connection = http.client.HTTPConnection(domain)
+        [tcp] = sockets.make(self.lab.wire.path)
+        with tcp:
+            try:
+                tcp.connect((host.ip, 80))
+                connection.sock = tcp
+                connection.request("GET", path)
+                response = connection.getresponse()
+                return response.status, response.read().decode().strip()
+            except (OSError, http.client.HTTPException) as error:
+                return 0, repr(error)
 
     def mesh(self) -> dict[str, Json]:
         """Mesh health by host name."""

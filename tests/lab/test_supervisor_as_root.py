@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 
+import go_images
 from client_harness import b64, bearer, file_server, run
 from cluster import Cluster
 from grounds import lab
@@ -97,12 +98,8 @@ def test_supervisor_runs_on_every_host_as_the_guides_global_service(world):
     ground = Cluster(world, 2)
     plane = ground.plane
     (text,) = re.findall(r"```yaml\n(name: telemetry\n.*?)```", (ROOT / "docs/guide/supervisor.md").read_text(), re.S)
-    # Stands in for the contrib image: the Collector and its libraries, without a shell or /etc/passwd.
-    libraries = re.findall(r"/\S+", subprocess.run(["ldd", BIN / "collector"], capture_output=True, text=True).stdout)
-    image = world.folder / "image.tar"
-    subprocess.run(["tar", "-chf", image, "--transform=s/^collector$/otelcol-contrib/", "-C", BIN, "collector", *libraries], check=True, capture_output=True)
+    go_images.load(world, ground.hosts, "collector")
     for host in plane.lab.hosts():
-        host.run("docker", "import", "--change", "USER 10001", image, "lab/otelcol:1")
         host.run(binary(), "agent", "host-access", "allow")
     text = re.sub(r"image: .*", "image: lab/otelcol:1", text).replace("wss://muster.example.com:4320/v1/opamp", plane.url("ws"))
     file = plane.files("telemetry", text, {"ca.pem": pathlib.Path(plane.ca).read_text(), ".env": f"OPAMP_TOKEN={plane.enrolment}\n"})

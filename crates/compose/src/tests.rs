@@ -16,6 +16,7 @@ mod merging;
 mod mounting;
 mod options;
 mod refusals;
+mod releases;
 mod whole;
 
 /// What a project is read from, in few words.

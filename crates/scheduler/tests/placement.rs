@@ -94,8 +94,6 @@ impl Fleet {
             releases: [(release.id.clone(), release)].into(),
             replicas: Vec::new(),
             jobs: Vec::new(),
-            canary: None,
-            image_updates: Default::default(),
             networks: Vec::new(),
             volumes: Vec::new(),
             deployment: None,

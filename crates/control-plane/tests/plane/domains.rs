@@ -1,5 +1,6 @@
 //! Domains from the API to simulated ingress hosts: plans, orders, uploads and the stop gate. No CA is involved.
 
+mod canary;
 mod rules;
 
 use std::sync::{Arc, Mutex};

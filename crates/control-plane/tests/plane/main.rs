@@ -6,6 +6,7 @@
 mod access;
 mod adoption;
 mod api_errors;
+mod app_telemetry;
 mod archive;
 mod audit;
 mod blocks;
