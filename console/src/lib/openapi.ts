@@ -458,7 +458,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -486,6 +486,19 @@ export interface components {
         ApiTokenList: {
             /** @description The caller's tokens, or all tokens for administrators; newest first. */
             items: components["schemas"]["ScopedApiToken"][];
+        };
+        /** @description Response of `GET /app-telemetry`. */
+        AppTelemetry: {
+            /** @description The backend's OTLP/HTTP URL; `null` until it is set. */
+            endpoint: string | null;
+            /** @description The Collector's path in that image. */
+            executable: string;
+            /** @description The names of the headers that the backend gets. */
+            headers: string[];
+            /** @description The Collector's image. */
+            image: string;
+            /** @description The projects that have a Collector. */
+            projects: string[];
         };
         /** @description An auto-approval rule, and the body of `POST /trust/rules`. */
         ApprovalRule: {
@@ -900,6 +913,33 @@ export interface components {
                 [key: string]: components["schemas"]["BuildFiles"];
             };
         };
+        /** @description A period in which a service's new release gets a share of its requests. */
+        CanaryStage: {
+            /** @description Who approved it. */
+            approved_by: string | null;
+            /** @description The new release's requests in this stage. */
+            new: components["schemas"]["ReleaseTraffic"];
+            /** @description The old release's requests in this stage. */
+            old: components["schemas"]["ReleaseTraffic"];
+            /**
+             * Format: int32
+             * @description The new release's share.
+             */
+            percent: number;
+            /** @description The service's name. */
+            service: string;
+            /** @description RFC 3339. */
+            started_at: string | null;
+            /** @description Its state. */
+            state: components["schemas"]["CanaryState"];
+        };
+        /** @description Response of `GET /deployments/{id}/canary`. */
+        CanaryStageList: {
+            /** @description By service, in order. */
+            items: components["schemas"]["CanaryStage"][];
+        };
+        /** @enum {string} */
+        CanaryState: "pending" | "soaking" | "too little traffic" | "awaiting approval" | "passed" | "not judged" | "failed" | "cancelled";
         /** @enum {string} */
         CatchUp: "latest" | "none";
         /** @enum {string} */
@@ -2256,6 +2296,34 @@ export interface components {
              */
             size_bytes: number;
         };
+        /** @description A service's image, compared with its tag. */
+        ImageUpdate: {
+            /** @description Its `x-muster.image_updates`. */
+            action: components["schemas"]["ImageUpdateAction"];
+            /** @description The digest that the tag has moved to. */
+            available: string | null;
+            /** @description RFC 3339. */
+            checked_at: string | null;
+            /** @description Why the check failed. */
+            error: string | null;
+            /** @description Its image. */
+            image: string;
+            /** @description The registry digest that it runs. */
+            running: string | null;
+            /** @description The service's name. */
+            service: string;
+            /** @description The result of the comparison. */
+            state: components["schemas"]["ImageUpdateState"];
+        };
+        /** @enum {string} */
+        ImageUpdateAction: "off" | "notify" | "deploy";
+        /** @description Response of `GET /projects/{project}/image-updates`. */
+        ImageUpdateList: {
+            /** @description Sorted by service. */
+            items: components["schemas"]["ImageUpdate"][];
+        };
+        /** @enum {string} */
+        ImageUpdateState: "not checked" | "up to date" | "update available" | "check failed" | "no registry tag";
         /** @description The destructive effects of assigning, pinning, rolling back or clearing a configuration. */
         Impact: {
             /**
@@ -3554,6 +3622,24 @@ export interface components {
             /** @description Newest first. */
             items: components["schemas"]["Release"][];
         };
+        /** @description The requests for one release. */
+        ReleaseTraffic: {
+            /**
+             * Format: int64
+             * @description Those with a 5xx status, or without a response from the first replica that was tried.
+             */
+            errors: number;
+            /**
+             * Format: int64
+             * @description An upper bound of the 95th percentile of the time to the response headers.
+             */
+            p95_ms: number | null;
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            requests: number;
+        };
         /** @description An agent's reported remote configuration status. */
         RemoteConfig: {
             /** @description Why it failed. */
@@ -4114,6 +4200,21 @@ export interface components {
         /** @description Response of `GET /session/scope`. */
         SessionScope: {
             scope: components["schemas"]["Scope"] | null;
+        };
+        /** @description Body of `PATCH /app-telemetry`. What is omitted or `null` stays as it is. */
+        SetAppTelemetry: {
+            /** @description The backend's OTLP/HTTP URL, without `/v1/traces`. Required the first time. */
+            endpoint?: string | null;
+            /** @description The token that the Collectors enrol with. Required the first time. */
+            enrolment_token?: string | null;
+            /** @description The Collector's path in that image. */
+            executable?: string | null;
+            /** @description All headers for the backend. */
+            headers?: {
+                [key: string]: string;
+            } | null;
+            /** @description The Collector's image. */
+            image?: string | null;
         };
         /** @description Body of `PUT /backup-schedules`. It replaces the volume's schedule. */
         SetBackupSchedule: {
@@ -4789,6 +4890,13 @@ export interface components {
             registered: number;
             /** @description Auto-approval rules, by name. */
             rules: components["schemas"]["ApprovalRule"][];
+        };
+        /** @description Body of `POST /projects/{project}/image-updates`. */
+        UpdateImages: {
+            /** @description The services to update, each with its `available` digest. */
+            digests: {
+                [key: string]: string;
+            };
         };
         /** @enum {string} */
         UpgradeState: "running" | "done" | "failed" | "cancelled";
