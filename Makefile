@@ -83,7 +83,7 @@ bench: ## Run the benchmarks against opamp-go, nginx, docker run and other basel
 	@tools/bootstrap bench
 	@interop/build bench
 	@cargo build --release --package muster
-	@$(TARGET)/release/muster bench compare --yardstick interop/.cache/bin/benchserver $(ARGS)
+	@$(TARGET)/release/muster bench compare --tls --yardstick interop/.cache/bin/benchserver $(ARGS)
 	@[[ "$(ARGS)" == *--only* ]] || { \
 	  echo && $(TARGET)/release/muster bench packages $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench rollout $(if $(filter --quick,$(ARGS)),--agents 1000); \

@@ -103,6 +103,11 @@ impl Agent {
         self.answer().await
     }
 
+    /// Sends the next message without waiting for its answer.
+    pub(super) async fn post(&mut self, repeated: &mut Repeated) -> anyhow::Result<()> {
+        Ok(self.stream.send(self.voice.next(repeated)).await?)
+    }
+
     /// Waits as an idle agent does: answers pings, and fails when the server ends the connection or says something
     /// that it has no reason to say. Cancel safe.
     pub(super) async fn idle(&mut self) -> anyhow::Error {

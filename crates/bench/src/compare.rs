@@ -33,6 +33,9 @@ pub(super) struct CompareArgs {
     /// Run only these workloads
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Mode>,
+    /// Use TLS; the baseline server must write its certificate to the file after `-tls`
+    #[arg(long)]
+    tls: bool,
     /// Run one short round as a smoke test; results are not meaningful
     #[arg(long)]
     quick: bool,
@@ -54,12 +57,13 @@ struct Step {
 impl Step {
     fn of(mode: Mode, quick: bool) -> Self {
         let (agents, seconds, interval) = match (mode, quick) {
-            (Mode::Fleet, true) => (200, 3, 2),
+            (Mode::Fleet | Mode::Mix, true) => (200, 3, 2),
             (Mode::Idle, true) => (200, 1, 30),
             (Mode::Push, true) => (50, 1, 30),
             (Mode::Inventory, true) => (500, 1, 30),
             (mode, true) => (mode.agents().min(32), 1, 30),
             (Mode::Fleet, false) => (mode.agents(), 60, 30),
+            (Mode::Mix, false) => (mode.agents(), 300, 30),
             (Mode::Idle, false) => (4_000, 1, 30),
             (Mode::Joins | Mode::Ramp | Mode::Inventory, false) => (mode.agents(), 3, 30),
             (_, false) => (CONNECTIONS, 3, 30),
@@ -69,7 +73,7 @@ impl Step {
             agents,
             seconds,
             interval,
-            api: matches!(mode, Mode::Fleet | Mode::Status | Mode::Push | Mode::Inventory),
+            api: matches!(mode, Mode::Fleet | Mode::Mix | Mode::Status | Mode::Push | Mode::Inventory),
         }
     }
 
@@ -130,7 +134,7 @@ pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
             outcomes[index].yardstick.extend(yardstick);
         }
     }
-    write!(std::io::stdout(), "{}", table::comparison(&outcomes, rounds, args.quick))?;
+    write!(std::io::stdout(), "{}", table::comparison(&outcomes, rounds, args.quick, args.tls))?;
     for (name, figures) in outcomes.iter().flat_map(Outcome::named) {
         ensure!(
             figures.errors == 0,
@@ -152,7 +156,8 @@ fn one_round(
     let mut found = Vec::new();
     let closed: Vec<Mode> = CLOSED.into_iter().filter(wanted).collect();
     if !closed.is_empty() {
-        let (ours, yardstick) = (Server::muster(program, false)?, Server::yardstick(&args.yardstick)?);
+        let (ours, yardstick) =
+            (Server::muster(program, args.tls)?, Server::yardstick(&args.yardstick, args.tls, false)?);
         for mode in closed {
             let step = Step::of(mode, args.quick);
             let (first, second) = if swapped { (&yardstick, &ours) } else { (&ours, &yardstick) };
@@ -163,8 +168,10 @@ fn one_round(
         }
     }
     for mode in [Mode::Ramp, Mode::Push].into_iter().filter(wanted) {
-        let baseline = if mode == Mode::Push { Server::pushing_yardstick } else { Server::yardstick };
-        let (ours, yardstick) = (Server::muster(program, false)?, baseline(&args.yardstick)?);
+        let (ours, yardstick) = (
+            Server::muster(program, args.tls)?,
+            Server::yardstick(&args.yardstick, args.tls, mode == Mode::Push)?,
+        );
         let step = Step::of(mode, args.quick);
         let (ours, yardstick) = match swapped {
             false => (step.run(&ours)?, step.run(&yardstick)?),
@@ -176,15 +183,18 @@ fn one_round(
         report(mode, &ours, Some(&yardstick));
         found.push((mode, ours, Some(yardstick)));
     }
-    if wanted(&Mode::Fleet) {
-        let (ours, yardstick) = (Server::muster(program, false)?, Server::yardstick(&args.yardstick)?);
-        let step = Step::of(Mode::Fleet, args.quick);
+    for mode in [Mode::Fleet, Mode::Mix].into_iter().filter(wanted) {
+        let (ours, yardstick) = (
+            Server::muster(program, args.tls)?,
+            Server::yardstick(&args.yardstick, args.tls, mode == Mode::Mix)?,
+        );
+        let step = Step::of(mode, args.quick);
         // Both fleets at once: they leave the machine mostly idle, and both sides then have the very same minute.
         let running = (step.start(&ours)?, step.start(&yardstick)?);
         let figures = (finish(running.0), finish(running.1));
         let (ours, yardstick) = (figures.0?, figures.1?);
-        report(Mode::Fleet, &ours, Some(&yardstick));
-        found.push((Mode::Fleet, ours, Some(yardstick)));
+        report(mode, &ours, Some(&yardstick));
+        found.push((mode, ours, Some(yardstick)));
     }
     if wanted(&Mode::Idle) {
         let ours = Step::of(Mode::Idle, args.quick).run(&Server::muster(program, true)?)?;

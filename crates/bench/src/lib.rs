@@ -20,6 +20,7 @@ mod list;
 mod load;
 mod measure;
 mod message;
+mod mix;
 mod packages;
 mod postgres;
 mod process;
@@ -106,11 +107,11 @@ struct LoadArgs {
     /// Start the server with TLS
     #[arg(long, conflicts_with = "url")]
     tls: bool,
-    /// Number of concurrent agents [default: idle 5000, fleet and ramp 15000, push 8000, inventory 100000, joins 64,
+    /// Number of concurrent agents [default: idle 5000, fleet, mix and ramp 15000, push 8000, inventory 100000, joins 64,
     /// other modes 256]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     agents: Option<u32>,
-    /// Duration in seconds [default: 5, or 60 in fleet mode]
+    /// Duration in seconds [default: 5, fleet 60, mix 300]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: Option<u32>,
     /// Heartbeat interval in fleet mode, in seconds

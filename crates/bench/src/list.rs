@@ -53,7 +53,7 @@ struct Query {
     matches: fn(Profile) -> bool,
 }
 
-const QUERIES: [Query; 8] = [
+const QUERIES: [Query; 9] = [
     Query {
         name: "three narrow attributes",
         filters: "selector=team=team-7,cloud.region=region-3,host.arch=arm64",
@@ -77,6 +77,12 @@ const QUERIES: [Query; 8] = [
         filters: "selector=team=team-7&state=disconnected&q=otelcol",
         scope: &[],
         matches: |agent| agent.team == 7,
+    },
+    Query {
+        name: "broad attribute and state",
+        filters: "selector=deployment.environment.name=production&state=disconnected",
+        scope: &[],
+        matches: |agent| agent.production,
     },
     Query {
         name: "narrow scope",

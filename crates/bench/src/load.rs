@@ -53,7 +53,7 @@ impl Counts {
     }
 
     /// Counts an attempt; says whether it succeeded.
-    fn count(&self, result: anyhow::Result<()>) -> bool {
+    pub(super) fn count(&self, result: anyhow::Result<()>) -> bool {
         match result {
             Ok(()) => {
                 self.done.fetch_add(1, Ordering::Relaxed);
@@ -78,6 +78,15 @@ pub(super) async fn bring_up(
     transport: Transport,
     count: usize,
 ) -> anyhow::Result<Vec<Agent>> {
+    bring_up_as(target, transport, count, std::convert::identity).await
+}
+
+async fn bring_up_as(
+    target: &Target,
+    transport: Transport,
+    count: usize,
+    kind: fn(Agent) -> Agent,
+) -> anyhow::Result<Vec<Agent>> {
     let mut joining = Vec::new();
     for worker in 0..CONNECTING.min(count) {
         let target = target.clone();
@@ -86,7 +95,9 @@ pub(super) async fn bring_up(
             let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
             let mut agents = Vec::with_capacity(share);
             for _ in 0..share {
-                agents.push(patient(joined(&target, transport, &mut random)).await?);
+                let mut agent = kind(patient(Agent::connect(&target, transport, &mut random)).await?);
+                patient(agent.report(&target)).await?;
+                agents.push(agent);
             }
             anyhow::Ok(agents)
         }));
@@ -100,18 +111,7 @@ pub(super) async fn bring_up(
 
 /// Brings up agents that take remote configurations.
 pub(super) async fn bring_up_configurable(target: &Target, count: usize) -> anyhow::Result<Vec<Agent>> {
-    let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
-    let mut agents = Vec::with_capacity(count);
-    for _ in 0..count {
-        let join = async {
-            let agent = Agent::connect(target, Transport::WebSocket, &mut random).await?;
-            let mut agent = agent.configurable();
-            agent.report(target).await?;
-            anyhow::Ok(agent)
-        };
-        agents.push(patient(join).await?);
-    }
-    Ok(agents)
+    bring_up_as(target, Transport::WebSocket, count, Agent::configurable).await
 }
 
 /// Lets the agents do what they are offered until the task is ended. Counted is each offer whose answer was sent.

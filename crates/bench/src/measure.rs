@@ -42,6 +42,8 @@ pub(super) enum Mode {
     Inventory,
     /// New agents connect, send a full report and stay connected; measures CPU time per join
     Ramp,
+    /// Like fleet, while each minute 1% of the agents report new health and 1% are replaced; one rollout reaches all
+    Mix,
 }
 
 impl Mode {
@@ -49,7 +51,7 @@ impl Mode {
     pub(super) fn agents(self) -> usize {
         match self {
             Self::Idle => 5_000,
-            Self::Fleet | Self::Ramp => 15_000,
+            Self::Fleet | Self::Ramp | Self::Mix => 15_000,
             Self::Joins => 64,
             Self::Push => 8_000,
             Self::Inventory => 100_000,
@@ -59,7 +61,11 @@ impl Mode {
 
     /// How long a window must be to say something, in seconds.
     pub(super) fn seconds(self) -> f64 {
-        if self == Self::Fleet { 60.0 } else { 5.0 }
+        match self {
+            Self::Mix => 300.0,
+            Self::Fleet => 60.0,
+            _ => 5.0,
+        }
     }
 }
 
@@ -141,6 +147,7 @@ pub(super) async fn run(plan: Plan) -> anyhow::Result<Figures> {
     let mut figures = match plan.mode {
         Mode::Idle => plan.idle(&counts).await?,
         Mode::Fleet => plan.fleet(&counts).await?,
+        Mode::Mix => plan.mix(&counts).await?,
         Mode::Joins => plan.joins(&counts).await?,
         Mode::Ramp => plan.ramp(&counts).await?,
         Mode::Push => plan.push(&counts).await?,
@@ -243,6 +250,14 @@ impl Plan {
         figures.done -= before;
         drop(living);
         Ok(figures)
+    }
+
+    async fn mix(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+        let agents = load::bring_up_configurable(&self.target, self.agents).await?;
+        self.rest().await?;
+        let window = Window::open(self)?;
+        let _connected = crate::mix::run(self, agents, counts).await?;
+        window.close(self, counts).await
     }
 
     async fn inventory(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {

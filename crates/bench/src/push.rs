@@ -50,16 +50,22 @@ impl Pusher {
         }
     }
 
-    /// Pushes something new to all, and waits until every agent has answered and the server has stored it.
-    pub(super) async fn push(&mut self, agents: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
-        let goal = counts.done() + agents as u64;
+    /// Starts to push the configuration with this number to all.
+    pub(super) async fn start(&mut self, number: u64) -> anyhow::Result<()> {
         match self {
             Self::Yardstick { control } => {
                 let mut connection = Connection::open(control.clone()).await?;
-                connection.request("POST", "/push", &body(goal)).await?;
+                connection.request("POST", "/push", &body(number)).await?;
             }
-            Self::Muster(operator) => operator.push(body(goal)).await?,
+            Self::Muster(operator) => operator.push(body(number)).await?,
         }
+        Ok(())
+    }
+
+    /// Pushes something new to all, and waits until every agent has answered and the server has stored it.
+    pub(super) async fn push(&mut self, agents: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
+        let goal = counts.done() + agents as u64;
+        self.start(goal).await?;
         let end = Instant::now() + LIMIT;
         while counts.done() < goal {
             let (errors, first) = counts.errors();

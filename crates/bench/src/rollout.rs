@@ -22,7 +22,7 @@ use super::target::Target;
 /// How long after APPLIED the bad revision turns an agent unhealthy.
 const FAILS_AFTER: Duration = Duration::from_secs(5);
 const LIMIT: Duration = Duration::from_secs(900);
-const LOOK: Duration = Duration::from_millis(200);
+const LOOK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RolloutArgs {

@@ -97,30 +97,27 @@ impl Server {
         }
     }
 
-    /// The yardstick: prints `listening on ADDRESS`, keeps no state, answers with the uid only.
-    pub(super) fn yardstick(program: &Path) -> anyhow::Result<Self> {
-        let mut server = Self::start(Command::new(program), temporary_folder()?)?;
-        let address = server.wait_for(|log| {
-            let (_, rest) = log.split_once("listening on ")?;
-            rest.split_once('\n').map(|(address, _)| address.trim().to_owned())
-        })?;
-        server.opamp = format!("http://{address}/v1/opamp");
-        Ok(server)
-    }
-
-    /// The yardstick that can push: it remembers its connections, which the other one need not.
-    pub(super) fn pushing_yardstick(program: &Path) -> anyhow::Result<Self> {
-        let mut command = Command::new(program);
-        command.args(["-push", "127.0.0.1:0"]);
-        let mut server = Self::start(command, temporary_folder()?)?;
+    /// The baseline server. One that `pushes` remembers its connections; otherwise it keeps no state.
+    pub(super) fn yardstick(program: &Path, tls: bool, pushes: bool) -> anyhow::Result<Self> {
+        let (mut command, folder) = (Command::new(program), temporary_folder()?);
+        let ca = tls.then(|| folder.join("certificate.pem"));
+        if let Some(file) = &ca {
+            command.arg("-tls").arg(file);
+        }
+        command.args(pushes.then_some("-push=127.0.0.1:0"));
+        let mut server = Self::start(command, folder)?;
         let address = |name: &'static str| {
             move |log: &str| {
                 let (_, rest) = log.split_once(name)?;
                 rest.split_once('\n').map(|(address, _)| address.trim().to_owned())
             }
         };
-        server.control = Some(format!("http://{}", server.wait_for(address("pushing on "))?));
-        server.opamp = format!("http://{}/v1/opamp", server.wait_for(address("listening on "))?);
+        if pushes {
+            server.control = Some(format!("http://{}", server.wait_for(address("pushing on "))?));
+        }
+        let scheme = if tls { "https" } else { "http" };
+        server.opamp = format!("{scheme}://{}/v1/opamp", server.wait_for(address("listening on "))?);
+        server.ca = ca;
         Ok(server)
     }
 

@@ -86,7 +86,7 @@ struct Row {
 
 const KIB: f64 = 1024.0;
 
-const ROWS: [Row; 10] = [
+const ROWS: [Row; 11] = [
     Row {
         mode: Mode::Status,
         name: "changed statuses (456 B) per CPU-second",
@@ -147,12 +147,30 @@ const ROWS: [Row; 10] = [
         figure: Figures::bytes_per_agent,
         goal: Goal::BytesAtMost(16.0 * KIB),
     },
+    Row {
+        mode: Mode::Mix,
+        name: "fleet mix, events per CPU-second",
+        figure: Figures::per_cpu_second,
+        goal: Goal::AtLeast(2.5),
+    },
 ];
 
+/// The goals that differ with TLS.
+fn tls_goal(row: &Row) -> Option<Goal> {
+    match row.mode {
+        Mode::Status => Some(Goal::AtLeast(1.8)),
+        Mode::Http => Some(Goal::AtLeast(2.2)),
+        Mode::Ramp => Some(Goal::AtLeast(2.0)),
+        Mode::Fleet if row.name.starts_with("bytes") => Some(Goal::AtMost(0.25)),
+        _ => None,
+    }
+}
+
 /// The table in Markdown, with what a reader needs to judge it.
-pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool) -> String {
+pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bool) -> String {
     let mut text = format!("{}\n\n", machine());
     text.push_str(&format!("Medians of {rounds} paired round{}.", if rounds == 1 { "" } else { "s" }));
+    text.push_str(if tls { " With TLS." } else { " Without TLS." });
     if quick {
         text.push_str(" Quick run: the results are not meaningful.");
     }
@@ -160,9 +178,10 @@ pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool) -> Stri
         "\n\n| load | muster | opamp-go | ratio | goal | | CPU muster / client | CPU opamp-go / client |\n",
     );
     text.push_str("|---|--:|--:|--:|--:|---|--:|--:|\n");
-    for row in &ROWS {
+    for mut row in ROWS {
+        row.goal = tls.then(|| tls_goal(&row)).flatten().unwrap_or(row.goal);
         if let Some(outcome) = outcomes.iter().find(|outcome| outcome.mode == row.mode) {
-            text.push_str(&line(row, outcome));
+            text.push_str(&line(&row, outcome));
         }
     }
     text.push_str("\nCPU: share of one core during the load, server / load generator; a server far below 100 % in a closed loop was starved.\n");

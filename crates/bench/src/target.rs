@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -118,10 +119,25 @@ fn connector(ca: Option<&Path>) -> anyhow::Result<tokio_rustls::TlsConnector> {
     {
         roots.add(certificate?)?;
     }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
+    // What an agent on opamp-go negotiates, so that every server does the same work.
+    let provider = Arc::new(rustls::crypto::CryptoProvider {
+        cipher_suites: [aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256]
+            .iter()
+            .chain(aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter(|it| it.tls13().is_none()))
+            .copied()
+            .collect(),
+        kx_groups: vec![
+            aws_lc_rs::kx_group::X25519MLKEM768,
+            aws_lc_rs::kx_group::X25519,
+            aws_lc_rs::kx_group::SECP256R1,
+        ],
+        ..aws_lc_rs::default_provider()
+    });
+    let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
+    // Real agents do not share session tickets.
+    config.resumption = rustls::client::Resumption::disabled();
     Ok(tokio_rustls::TlsConnector::from(Arc::new(config)))
 }

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	pb "github.com/open-telemetry/opamp-go/protobufs"
@@ -24,9 +25,13 @@ import (
 // agents are the connections by their uid, if it is to push.
 var agents sync.Map
 
+// pushed is the latest configuration, which an agent gets when it joins.
+var pushed atomic.Pointer[pb.AgentRemoteConfig]
+
 func remember(ctx context.Context, c types.Connection, m *pb.AgentToServer) *pb.ServerToAgent {
 	if _, known := agents.Load(c); !known {
 		agents.Store(c, m.InstanceUid)
+		return &pb.ServerToAgent{InstanceUid: m.InstanceUid, RemoteConfig: pushed.Load()}
 	}
 	return answer(ctx, c, m)
 }
@@ -43,6 +48,7 @@ func push(w http.ResponseWriter, r *http.Request) {
 		Config:     &pb.AgentConfigMap{ConfigMap: map[string]*pb.AgentConfigObject{"collector.yaml": file}},
 		ConfigHash: hash[:],
 	}
+	pushed.Store(config)
 	agents.Range(func(c, uid any) bool {
 		_ = c.(types.Connection).Send(r.Context(), &pb.ServerToAgent{InstanceUid: uid.([]byte), RemoteConfig: config})
 		return true
@@ -58,6 +64,7 @@ func main() {
 	listen := flag.String("listen", "127.0.0.1:0", "address to listen on")
 	gzip := flag.Bool("gzip", false, "accept and send compressed bodies and frames")
 	pushing := flag.String("push", "", "address to take POST /push on")
+	certificate := flag.String("tls", "", "serve TLS, and write the certificate to this file")
 	flag.Parse()
 	each := types.ConnectionCallbacks{OnMessage: answer}
 	if *pushing != "" {
@@ -73,6 +80,9 @@ func main() {
 		go http.Serve(control, nil)
 	}
 	start := server.StartSettings{ListenEndpoint: *listen}
+	if *certificate != "" {
+		start.TLSConfig = selfSigned(*certificate)
+	}
 	start.EnableCompression = *gzip
 	start.Callbacks.OnConnecting = func(*http.Request) types.ConnectionResponse {
 		return types.ConnectionResponse{Accept: true, ConnectionCallbacks: each}
