@@ -21,7 +21,7 @@ async fn add(
 ) -> Result<(), ApiError> {
     let change = context.configs.begin_change().await;
     check(&context.configs.plan().catalogue, &mut file).map_err(ApiError::conflict)?;
-    let _committed = context.blobs.commit(upload).await?;
+    let _committed = context.blobs.commit(&context.store, upload).await?;
     let details = json!({ "version": file.version, "platform": file.platform, "sha256": file.sha256, "signed": !file.signature.is_empty() });
     let name = format!("{PACKAGE_PREFIX}{}", file.name);
     context.store.put_package_file(file, entry.with(None, Some(details))).await?;

@@ -131,7 +131,7 @@ async fn finish(
     if actual != expected {
         return Err(Error::invalid("DIGEST_INVALID", format!("the uploaded content has digest {actual}")));
     }
-    let _not_collected = context.blobs.commit(upload).await?;
+    let _not_collected = context.blobs.commit(&context.store, upload).await?;
     context.store.put_layer(actual, size, clock::now()).await?;
     Ok(created(name, expected))
 }

@@ -50,7 +50,7 @@ async fn upload(
         ));
     }
     let (size, entry) = (upload.size, caller.entry("agent-binary.upload", format!("agent-binary/{sha256}")));
-    let _guard = context.blobs.commit(upload).await?;
+    let _guard = context.blobs.commit(&context.store, upload).await?;
     context.store.put_agent_binary(sha256, size, entry).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,5 +1,8 @@
 //! Large blobs: one immutable, unencrypted file per SHA-256. An upload is streamed to a temporary file, and stored once
 //! it is complete. The database decides which files are in use. In a cluster, only the leader uploads and deletes.
+//!
+//! A frozen leader can carry out a delete at any time after its eviction. So each delete is recorded until it is done,
+//! an upload of a recorded blob also stores a spare copy, and a late delete is undone from that copy.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +23,9 @@ use crate::http::problem::ApiError;
 
 /// Where the files are, relative to the blob store.
 pub const DIRECTORY: &str = "blobs/sha256";
-/// The setting with the last blob that garbage collection deleted.
+/// Where the spare copies are. There is at most one for each evicted leader, and none is deleted.
+const SPARES: &str = "blobs/spare";
+/// The setting with the blobs whose deletion has begun and not ended, separated by spaces.
 const COLLECTED: &str = "blob_collected";
 /// How long an upload may send nothing.
 const STALL: Duration = Duration::from_secs(60);
@@ -34,6 +39,7 @@ pub fn is_digest(text: &str) -> bool {
 #[derive(Debug, Clone)]
 pub struct FileBlobs {
     backend: Backend,
+    is_shared: bool,
     /// Held exclusively by garbage collection.
     collecting: Arc<RwLock<()>>,
 }
@@ -104,7 +110,7 @@ impl FileBlobs {
             true => remove_abandoned(&backend.path(UPLOADS)),
             false => drop(std::fs::remove_dir_all(backend.path(UPLOADS))),
         }
-        Self { backend, collecting: Arc::default() }
+        Self { backend, is_shared, collecting: Arc::default() }
     }
 
     /// The directory or bucket.
@@ -124,10 +130,19 @@ impl FileBlobs {
     }
 
     /// Moves an upload into the store, durably. Hold the guard until the database refers to the blob.
-    pub async fn commit(&self, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
+    pub async fn commit(&self, store: &Store, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
         let guard = self.collecting.read().await;
         let key = key(&upload.sha256);
-        match self.backend.persist(upload.path, &key).await {
+        let is_at_risk =
+            self.is_shared && store.setting(COLLECTED).await?.is_some_and(|it| it.contains(&upload.sha256));
+        let persist = async {
+            // The spare comes first: a deleter that finds none has not deleted this upload.
+            if is_at_risk {
+                self.backend.copy_from(&upload.path, &format!("{SPARES}/{}", upload.sha256)).await?;
+            }
+            self.backend.persist(upload.path, &key).await
+        };
+        match persist.await {
             Err(error) if self.backend.object(&key).is_some() => {
                 tracing::error!(%error, "cannot write to the blob store {}", self.backend.location());
                 return Err(ApiError::unavailable(
@@ -147,18 +162,57 @@ impl FileBlobs {
         let collect = async {
             let stored = self.backend.list(DIRECTORY).await?;
             let used = store.file_blobs().await.map_err(io::Error::other)?;
+            let unfinished = store.setting(COLLECTED).await.map_err(io::Error::other)?.unwrap_or_default();
+            for name in unfinished
+                .split(' ')
+                .filter(|name| used.contains(*name) && stored.iter().all(|it| it != name))
+            {
+                self.restore(name).await?;
+            }
             for name in stored.iter().filter(|name| is_digest(name) && !used.contains(*name)) {
-                if store.is_shared() {
-                    // This write fails after an eviction, when the next leader may be uploading the same blob.
-                    store.put_setting(COLLECTED, name).await.map_err(io::Error::other)?;
-                }
-                self.backend.delete(&key(name)).await?;
+                self.record_deletions(store, format!("{unfinished} {name}")).await?;
+                self.delete(store, name, &unfinished).await?;
             }
             io::Result::Ok(())
         };
         if let Err(error) = collect.await {
             tracing::warn!(%error, "cannot delete unused blobs");
         }
+    }
+
+    /// Fails after an eviction.
+    async fn record_deletions(&self, store: &Store, names: String) -> io::Result<()> {
+        if self.is_shared {
+            store.put_setting(COLLECTED, names).await.map_err(io::Error::other)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Carries out a recorded deletion, and undoes it if this server was evicted meanwhile.
+    async fn delete(&self, store: &Store, name: &str, unfinished: &str) -> io::Result<()> {
+        let deleted = self.backend.delete(&key(name)).await;
+        let recorded = self.record_deletions(store, unfinished.to_owned()).await;
+        if recorded.is_err() {
+            self.restore(name).await?;
+        }
+        deleted.and(recorded)
+    }
+
+    /// Puts a blob back from its spare copy, if it has one.
+    async fn restore(&self, name: &str) -> io::Result<()> {
+        let mut chunks = match self.backend.read(&format!("{SPARES}/{name}")).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            other => other?,
+        };
+        let path = self.backend.temporary()?;
+        let mut file = fs::File::create(&path).await?;
+        while let Some(chunk) = chunks.next().await {
+            file.write_all(&chunk?).await?;
+        }
+        file.flush().await?;
+        file.sync_all().await?;
+        self.backend.persist(path, &key(name)).await
     }
 }
 
@@ -174,5 +228,40 @@ pub fn disk_error(error: io::Error) -> ApiError {
             ApiError::unavailable("the server's disk is full; nothing was stored", STALL)
         }
         _ => ApiError::internal(&error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_delete_that_an_evicted_leader_carries_out_late_is_undone() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || {
+            Store::open(store::OpenOptions::administer(dir.path().join("db"), "test"), crate::clock::now())
+                .unwrap()
+        };
+        let current =
+            Store::open(store::OpenOptions::serve(dir.path().join("db"), "test"), crate::clock::now())
+                .unwrap();
+        let (evicted, blobs) = (open(), FileBlobs::open(Backend::directory(dir.path()), true));
+        let upload = async || {
+            let upload = blobs.receive(Request::new("content".into()), 100).await.unwrap();
+            let name = upload.sha256.clone();
+            drop(blobs.commit(&current, upload).await.unwrap());
+            name
+        };
+        let name = upload().await;
+        blobs.collect_garbage(&current).await;
+        assert!(!dir.path().join(key(&name)).exists());
+        upload().await;
+        assert!(!dir.path().join(SPARES).exists(), "a finished delete needs no spare");
+
+        blobs.record_deletions(&evicted, name.clone()).await.unwrap();
+        evicted.close();
+        upload().await;
+        blobs.delete(&evicted, &name, "").await.unwrap_err();
+        assert_eq!(std::fs::read(dir.path().join(key(&name))).unwrap(), b"content");
     }
 }
