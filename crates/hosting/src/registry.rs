@@ -6,6 +6,7 @@ mod blobs;
 mod distribution;
 mod error;
 mod manifests;
+mod path;
 mod pull;
 mod routes;
 

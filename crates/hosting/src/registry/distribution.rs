@@ -1,4 +1,4 @@
-//! Routes /v2/ requests. Repository names contain slashes, so paths are split from the end.
+//! Routes /v2/ requests.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, Request, State};
@@ -6,7 +6,6 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use model::Role;
-use model::service::ImageRef;
 use serde_json::json;
 use server_base::blobs::files::is_digest;
 use server_base::http::problem::ApiError;
@@ -14,6 +13,7 @@ use server_base::http::request::Parameters;
 
 use super::auth::Principal;
 use super::error::Error;
+use super::path::{UPLOADS, is_repository, split};
 use super::{blobs, manifests, routes};
 use crate::Context;
 
@@ -83,25 +83,6 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
         }
         _ => Err(ApiError::method_not_allowed().into()),
     }
-}
-
-const UPLOADS: &str = "blobs/uploads";
-
-/// A path as repository, kind of resource, and last segment.
-fn split(path: &str) -> Option<(&str, &'static str, &str)> {
-    let (rest, last) = path.rsplit_once('/')?;
-    [UPLOADS, "blobs", "manifests", "tags"]
-        .into_iter()
-        .find_map(|kind| Some((rest.strip_suffix(kind)?.strip_suffix('/')?, kind, last)))
-}
-
-/// Parses `REPOSITORY[:TAG][@DIGEST]`.
-pub(super) fn parse(reference: &str) -> Option<ImageRef> {
-    format!("registry.invalid/{reference}").parse().ok()
-}
-
-fn is_repository(name: &str) -> bool {
-    parse(name).is_some_and(|it| it.repository() == name)
 }
 
 /// Checks a digest.

@@ -9,8 +9,9 @@ use sha2::{Digest, Sha256};
 use store::hosting::registry::{Manifest, ManifestPush, PushRefusal};
 
 use super::auth::Principal;
-use super::distribution::{DIGEST_HEADER, parse};
+use super::distribution::DIGEST_HEADER;
 use super::error::Error;
+use super::path::parse;
 use crate::Context;
 
 const MAX_MANIFEST: usize = 4 << 20;

@@ -72,7 +72,7 @@ async fn delete(
     query: Parameters,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let image = query.only(&["reference"])?.get("reference").and_then(super::distribution::parse);
+    let image = query.only(&["reference"])?.get("reference").and_then(super::path::parse);
     let image = image.ok_or_else(|| {
         ApiError::parameter("reference", "name an image as REPOSITORY:TAG or REPOSITORY@DIGEST")
     })?;
