@@ -4,7 +4,7 @@
 pub(crate) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host_proto::id::ProjectId;
@@ -15,7 +15,7 @@ use model::hosting::{ProjectWorld, Release, Service};
 use model::service::ANY_HOST;
 use model::service::image_update::{Action, Check, State, Tracked};
 use scheduler::Presence;
-use server_base::clock;
+use server_base::{clock, lock};
 use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
 
@@ -29,26 +29,38 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
 const ACTION: &str = "project.update-images";
 
+/// The version of each project at which it asked for no updates, so that it is not loaded again.
+type Skipped = Mutex<BTreeMap<ProjectId, u64>>;
+
 pub(crate) fn start(context: &Context) {
-    let services = context.services.clone();
-    server_base::alerts::watch(context, RULES, move || conditions(services.clone()));
-    let services = context.services.clone();
+    let (services, skipped) = (context.services.clone(), Arc::<Skipped>::default());
+    let shared = (services.clone(), skipped.clone());
+    server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
     context.spawn(async move {
-        // The version of each project at which it asked for no updates, so that it is not loaded again.
-        let mut uninterested = BTreeMap::new();
         loop {
             tokio::time::sleep(TICK).await;
-            let before = std::mem::take(&mut uninterested);
-            for project in services.store.projects().await.unwrap_or_default() {
-                let is_known = before.get(&project.id) == Some(&project.version);
-                match if is_known { Ok(false) } else { services.update_images(&project.id).await } {
-                    Ok(false) => drop(uninterested.insert(project.id, project.version)),
-                    Ok(true) => {}
-                    Err(error) => tracing::warn!("cannot update the images of {}: {error}", project.name),
+            for world in subscribed(&services, &skipped).await.unwrap_or_default() {
+                if let Err(error) = services.update_images(&world.project.id).await {
+                    tracing::warn!("cannot update the images of {}: {error}", world.project.name);
                 }
             }
         }
     });
+}
+
+/// The projects that ask for updates.
+async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<ProjectWorld>, StoreError> {
+    let (mut found, mut others) = (Vec::new(), BTreeMap::new());
+    for project in services.store.projects().await? {
+        let is_known = lock(skipped).get(&project.id) == Some(&project.version);
+        let world = if is_known { None } else { services.store.project(project.id.as_str()).await? };
+        match world.filter(wants_updates) {
+            Some(world) => found.push(world),
+            None => drop(others.insert(project.id, project.version)),
+        }
+    }
+    *lock(skipped) = others;
+    Ok(found)
 }
 
 /// The services that are not stopped, with their current releases.
@@ -68,10 +80,10 @@ fn message(outline: &Outline) -> String {
 }
 
 impl Services {
-    /// Makes the checks and the deployment that are due. Returns whether the project wants any.
-    async fn update_images(&self, project: &ProjectId) -> Result<bool, DeployError> {
-        let Some(world) = self.store.project(project.as_str()).await?.filter(wants_updates) else {
-            return Ok(false);
+    /// Makes the checks and the deployment that are due. It reads the project again, because the previous one may have taken long.
+    async fn update_images(&self, project: &ProjectId) -> Result<(), DeployError> {
+        let Some(world) = self.store.project(project.as_str()).await? else {
+            return Ok(());
         };
         let reconnects = world.hosts().into_iter().any(|it| self.live.presence(it) == Presence::Awaited);
         if world.deployment.is_none() && !reconnects {
@@ -82,7 +94,7 @@ impl Services {
                 self.begin_outlined(&outline, "image update", &message(&outline), &entry).await?;
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// The deployment that may begin without a person.
@@ -154,13 +166,13 @@ impl Services {
     }
 }
 
-async fn conditions(services: Arc<Services>) -> Result<Vec<Condition>, StoreError> {
+async fn conditions(
+    (services, skipped): (Arc<Services>, Arc<Skipped>),
+) -> Result<Vec<Condition>, StoreError> {
     let mut found = Vec::new();
-    for project in services.store.projects().await? {
-        let Some(world) = services.store.project(project.id.as_str()).await?.filter(wants_updates) else {
-            continue;
-        };
-        let checks = services.store.image_checks(project.id).await?;
+    for world in subscribed(&services, &skipped).await? {
+        let project = &world.project;
+        let checks = services.store.image_checks(project.id.clone()).await?;
         let is_changing = world.deployment.is_some()
             || matches!(services.automatic_update(&world, &checks).await, Ok(Some(_)));
         for (service, tracked) in tracked(&world, &checks) {

@@ -89,7 +89,7 @@ impl<'a> Canary<'a> {
             (Finding::Good, _) if asks => StageState::AwaitingApproval,
             (Finding::Good, _) => StageState::Passed,
             _ if approved => StageState::Unjudged,
-            (_, LowTraffic::Continue) if !asks => StageState::Unjudged,
+            (Finding::Inconclusive, LowTraffic::Continue) if !asks => StageState::Unjudged,
             (_, LowTraffic::Rollback) => {
                 return Err(format!(
                     "too little traffic to judge: it got {} requests",
@@ -131,22 +131,23 @@ impl<'a> Canary<'a> {
 }
 
 /// Advances the canaries of a project. `traffic` sums a stage's requests over the ingress
-/// hosts; it is `None` while a host's report is outstanding.
+/// hosts; it also says whether all have reported. Until then a stage can fail on its errors, but not end otherwise.
 pub fn advance(
     step: &mut Step,
     world: &ProjectWorld,
     now: UnixMillis,
-    traffic: impl Fn(&str) -> Option<Comparison>,
+    traffic: impl Fn(&str) -> (Comparison, bool),
 ) {
     if step.changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {
         return;
     }
     for canary in world.services.iter().filter_map(|it| Canary::of(world, &it.id)) {
         let service_id = canary.item.service_id.clone();
-        let Some(traffic) = traffic(&canary.id()) else {
+        let (traffic, is_complete) = traffic(&canary.id());
+        if !is_complete && !matches!(gate::compare(canary.spec, &traffic, false), Finding::Worse(_)) {
             step.waits.insert(service_id, "the ingress hosts to report their traffic".to_owned());
             continue;
-        };
+        }
         let decided = canary.decide(&traffic, now);
         let state = decided.clone().unwrap_or(StageState::Failed);
         step.waits.extend(canary.wait(state).map(|what| (service_id.clone(), what)));

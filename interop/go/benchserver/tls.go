@@ -1,3 +1,5 @@
+// The certificate for -tls.
+
 package main
 
 import (

@@ -23,18 +23,14 @@ impl Ingress {
         Ok(())
     }
 
-    /// The requests of a stage on all ingress hosts; `None` until each reachable one has reported to this server.
-    pub(crate) fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> Option<Comparison> {
+    /// The requests of a stage on all ingress hosts, and whether each reachable one has reported to this server.
+    pub(crate) fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> (Comparison, bool) {
         let (reports, mut total) = (lock(&self.reports), Comparison::default());
-        for host in &snapshot.hosts {
-            match reports.get(&host.id) {
-                Some(report) => {
-                    report.canaries.iter().filter_map(|it| it.get(id)).for_each(|it| total.add(it))
-                }
-                None if snapshot.is_reachable(&host.id) => return None,
-                None => {}
-            }
-        }
-        Some(total)
+        let counted = snapshot.hosts.iter().filter_map(|it| reports.get(&it.id)?.canaries.as_ref()?.get(id));
+        counted.for_each(|it| total.add(it));
+        (
+            total,
+            snapshot.hosts.iter().all(|it| reports.contains_key(&it.id) || !snapshot.is_reachable(&it.id)),
+        )
     }
 }

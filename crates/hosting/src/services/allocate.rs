@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::desired::SERVICE_ADDRESSES;
-use host_proto::id::{HostId, NetworkId, ReplicaId, VolumeId};
+use host_proto::id::{HostId, NetworkId, ReplicaId, ServiceId, VolumeId};
 use model::UnixMillis;
-use model::hosting::{Address, Adoption, NetworkPlace, ProjectWorld, Release, Replica, VolumePlace};
+use model::hosting::{Address, Adoption, NetworkPlace, Phase, ProjectWorld, Release, Replica, VolumePlace};
 use model::service::{JoinedNetwork, NetworkSpec};
 use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{known_place, lost};
@@ -17,6 +17,12 @@ use scheduler::{Change, HostView, stable};
 use store::{ProjectWrite, StoreError};
 
 use super::Services;
+
+/// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+fn kept_addresses(world: &ProjectWorld, service: &ServiceId, number: u32, phase: Phase) -> Vec<Address> {
+    let previous = world.replicas_of(service).filter(|it| it.number == number && phase == Phase::Preparing);
+    previous.flat_map(|it| it.addresses.clone()).collect()
+}
 
 /// What was given in this step.
 struct Given {
@@ -54,11 +60,7 @@ impl Services {
                         continue;
                     }
                     self.volumes(world, release, host, &mut given, now)?;
-                    // In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
-                    let previous = world
-                        .replicas_of(&service_id)
-                        .filter(|it| it.number == number && phase == model::hosting::Phase::Preparing);
-                    let previous: Vec<Address> = previous.flat_map(|it| it.addresses.clone()).collect();
+                    let previous = kept_addresses(world, &service_id, number, phase);
                     let addresses = self.addresses(world, release, host, &previous, &mut given).await?;
                     let Some(addresses) = addresses else {
                         tracing::error!(host = %host_id, "no free addresses for another network or replica");
@@ -93,18 +95,16 @@ impl Services {
                     self.live.refuses(&place.host_id, place.subnet);
                     ProjectWrite::Leave(network_id)
                 }
-                Change::Item { service_id, outcome } => match deployment {
-                    Some(id) => ProjectWrite::Item(id, service_id, outcome),
-                    None => continue,
-                },
-                Change::Canary { service_id, stages } => {
-                    let Some(id) = deployment else { continue };
+                Change::Item { service_id, outcome } if let Some(id) = deployment => {
+                    ProjectWrite::Item(id, service_id, outcome)
+                }
+                Change::Canary { service_id, stages } if let Some(id) = deployment => {
                     ProjectWrite::Canary(id, service_id, stages)
                 }
-                Change::Deployment { state, reason } => match deployment {
-                    Some(id) => ProjectWrite::Deployment(id, state, reason),
-                    None => continue,
-                },
+                Change::Deployment { state, reason } if let Some(id) = deployment => {
+                    ProjectWrite::Deployment(id, state, reason)
+                }
+                Change::Item { .. } | Change::Canary { .. } | Change::Deployment { .. } => continue,
             };
             given.writes.push(write);
         }

@@ -21,6 +21,8 @@ pub enum Finding {
     Good,
     /// There are too few requests to tell.
     Inconclusive,
+    /// It appears to exceed a limit, but chance could explain that.
+    Suspect,
     /// It exceeds a limit.
     Worse(String),
 }
@@ -41,10 +43,9 @@ pub fn compare(spec: &CanarySpec, Comparison { baseline, canary }: &Comparison, 
     } else if soaked && is_slow(CERTAIN) {
         let [new, old] = [canary, baseline].map(|it| it.p95_us().div_ceil(1000));
         Finding::Worse(format!("p95 latency is {new} ms, against {old} ms for the old release"))
-    } else if canary.requests().min(baseline.requests()) < spec.min_requests
-        || fails(SUSPECT)
-        || is_slow(SUSPECT)
-    {
+    } else if fails(SUSPECT) || is_slow(SUSPECT) {
+        Finding::Suspect
+    } else if canary.requests().min(baseline.requests()) < spec.min_requests {
         Finding::Inconclusive
     } else {
         Finding::Good

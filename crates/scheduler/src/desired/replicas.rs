@@ -57,12 +57,7 @@ pub(super) fn replica(
         number: replica.number,
         name: super::container_name(&project.project.name, &service.name, replica.number, &replica.id),
         spec_hash: spec_hash(&release.container_hash, replica.addresses.iter().map(|it| &it.network_id)),
-        desired: match replica.phase {
-            // If its container is pruned, the new one must not run the job again.
-            _ if release.spec.one_shot && replica.is_completed(release) => wire::DesiredRun::Stopped,
-            Phase::Preparing => wire::DesiredRun::Stopped,
-            Phase::Starting | Phase::Serving | Phase::Draining | Phase::Removing => wire::DesiredRun::Running,
-        },
+        desired: desired_run(release, replica),
         kind: match scale {
             Scale::Singleton => wire::Kind::Singleton,
             Scale::Replicas { .. } | Scale::Global => wire::Kind::Service,
@@ -104,6 +99,15 @@ pub(super) fn replica(
         join(project, host, name, &mut spec);
     }
     Built { spec, files }
+}
+
+fn desired_run(release: &Release, replica: &Replica) -> wire::DesiredRun {
+    match replica.phase {
+        // If its container is pruned, the new one must not run the job again.
+        _ if release.spec.one_shot && replica.is_completed(release) => wire::DesiredRun::Stopped,
+        Phase::Preparing => wire::DesiredRun::Stopped,
+        Phase::Starting | Phase::Serving | Phase::Draining | Phase::Removing => wire::DesiredRun::Running,
+    }
 }
 
 /// The container of a job run. It has a service id of its own, so that hosts never take it for a replica, and none of

@@ -96,7 +96,7 @@ fn without_traffic_no_stage_passes() {
 }
 
 #[test]
-fn missing_reports_are_not_taken_for_missing_traffic() {
+fn a_missing_report_holds_a_stage_but_not_its_rollback() {
     let mut sim = update(
         1,
         CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() },
@@ -107,6 +107,9 @@ fn missing_reports_are_not_taken_for_missing_traffic() {
     sim.traffic.unreported = true;
     sim.steps(1000);
     assert_eq!(sim.stage_states(), [Soaking, Pending, Pending]);
+    sim.traffic.releases[1].0 = 0.5;
+    sim.end();
+    assert_eq!(sim.state(), DeploymentState::RolledBack);
 }
 
 #[test]
@@ -133,4 +136,15 @@ fn deploying_again_does_not_skip_the_stages() {
     sim.steps(100);
     assert_eq!((sim.stage_states(), sim.ids("web")), (vec![Soaking, Pending, Pending], replicas));
     assert_eq!(sim.images_in("web", Phase::Serving), ["web:1"]);
+}
+
+#[test]
+fn a_release_that_failed_its_few_requests_does_not_continue_by_itself() {
+    let mut sim =
+        update(1, CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() }, 0, [GOOD; 2]);
+    sim.steps(100);
+    let counted = sim.traffic.stages.values_mut().next().unwrap();
+    (counted.baseline.latency[0], counted.canary.latency[0], counted.canary.errors) = (80, 4, 4);
+    sim.steps(1000);
+    assert_eq!(sim.stage_states(), [StageState::LowTraffic, Pending, Pending]);
 }

@@ -20,8 +20,8 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn of(&self, id: &str) -> Option<Comparison> {
-        (!self.unreported).then(|| self.stages.get(id).cloned().unwrap_or_default())
+    pub(super) fn of(&self, id: &str) -> (Comparison, bool) {
+        (self.stages.get(id).cloned().unwrap_or_default(), !self.unreported)
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) async fn list(
         for (index, stage) in item.canary.iter().enumerate() {
             let live = running
                 .filter(|it| it.index == index)
-                .and_then(|it| ingress.canary_traffic(&snapshot, &it.id()));
+                .map(|it| ingress.canary_traffic(&snapshot, &it.id()).0);
             let counted = live.as_ref().unwrap_or(&stage.traffic);
             let state =
                 if running.is_some() || stage.state.is_over() { stage.state } else { StageState::Cancelled };

@@ -50,7 +50,8 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
     let token = client.create_agent_token(&token).await?;
     change.enrolment_token = Some(token.token);
     let result = client.set_app_telemetry(&change).await;
-    if result.is_err() {
+    // After any other failure, the server may have stored the token.
+    if matches!(&result, Err(api::ClientError::Problem(it)) if it.status < 500) {
         let _ = client.revoke_token(&token.item.id).await;
     }
     Ok(result?)
