@@ -33,6 +33,7 @@ mod seldom;
 pub mod server;
 mod service;
 pub mod settings;
+mod tls;
 pub mod traffic;
 mod upload;
 mod visit;
