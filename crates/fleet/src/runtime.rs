@@ -1,6 +1,8 @@
 //! Loads the fleet's state and serves agents. Each listening socket has its own thread and single-threaded runtime;
 //! background tasks run on the caller's runtime.
 
+mod coalescing;
+
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -146,7 +148,8 @@ impl Runtime {
         let (end, ending) = watch::channel(false);
         let mut threads = Vec::new();
         for (number, socket) in sockets.into_iter().enumerate() {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let server = self.server.clone();
+            let runtime = coalescing::runtime(move || server.websockets())?;
             let agents = AgentThread {
                 server: self.server.clone(),
                 tls: tls.clone(),
