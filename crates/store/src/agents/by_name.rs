@@ -26,14 +26,12 @@ pub(super) fn page(
     query: &AgentQuery,
     (last_id, limit): (usize, usize),
 ) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
-    let hidden = if query.include_replaced { IdSet::default() } else { replaced(conn)? };
-    let total = match &mut selected {
-        Selected::Only(ids) => {
-            ids.subtract(&hidden);
-            ids.len() as u64
-        }
+    if !query.include_replaced {
+        selected.restrict(false, agents_where(conn, "a.replaced_by IS NOT NULL")?);
+    }
+    let total = match &selected {
+        Selected::Only(ids) => ids.len() as u64,
         Selected::AllBut(ids) => {
-            ids.union(hidden);
             let all = unsigned(conn.query_row("SELECT count(*) FROM agent", [], |row| row.get(0))?);
             all.saturating_sub(ids.len() as u64)
         }
@@ -67,8 +65,9 @@ pub(super) fn page(
     Ok((total, places))
 }
 
-fn replaced(conn: &Connection) -> Result<IdSet, StoreError> {
-    let mut select = conn.prepare_cached("SELECT id FROM agent WHERE replaced_by IS NOT NULL")?;
+/// The agents that meet a condition on `agent a`.
+pub(super) fn agents_where(conn: &Connection, condition: &str) -> Result<IdSet, StoreError> {
+    let mut select = conn.prepare_cached(&format!("SELECT a.id FROM agent a WHERE {condition}"))?;
     let mut ids = IdSet::default();
     for id in select.query_map([], |row| row.get(0))? {
         ids.insert(id?);

@@ -40,10 +40,19 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
     let live = Live::load(&transaction)?;
-    let selected = Selected::within(&transaction, &query.selector, query.scope.as_ref())?;
+    let mut selected = Selected::within(&transaction, &query.selector, query.scope.as_ref())?;
     let last_id = last_id(&transaction)?;
-    let condition = Condition::of(&live, query);
+    let mut condition = Condition::of(query);
     let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();
+    for (is_wanted, test) in session_tests(&live, query) {
+        if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
+            // Connected agents are few next to a large inventory, so their set is cheaper than a pass over the selected rows.
+            selected.restrict(is_wanted, by_name::agents_where(&transaction, &test)?);
+        } else {
+            condition.and(&if is_wanted { test } else { format!("NOT ({test})") });
+        }
+    }
+    let is_plain = is_plain && !condition.is_filtered;
     let (total, mut places) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
         by_name::page(&transaction, selected, query, (last_id, limit + 1))?
     } else if transaction.is_postgres() {
@@ -229,6 +238,25 @@ fn health(live: &Live) -> String {
     format!("CASE WHEN {} THEN a.healthy END", connected(live))
 }
 
+/// The state and health filters: whether an agent must pass or fail a test, and the test, which only connected agents pass.
+fn session_tests(live: &Live, query: &AgentQuery) -> impl Iterator<Item = (bool, String)> {
+    let state = query.state.map(|state| match state {
+        ConnectionState::Connected => (true, "a.silent_since IS NULL"),
+        ConnectionState::Silent => (true, "a.silent_since IS NOT NULL"),
+        ConnectionState::Disconnected => (false, "TRUE"),
+    });
+    let health = query.health.map(|health| match health {
+        HealthFilter::Healthy => (true, "a.healthy = 1"),
+        HealthFilter::Unhealthy => (true, "a.healthy = 0"),
+        HealthFilter::Unknown => (false, "a.healthy IS NOT NULL"),
+    });
+    let connected = connected(live);
+    state
+        .into_iter()
+        .chain(health)
+        .map(move |(is_wanted, test)| (is_wanted, format!("{connected} AND {test}")))
+}
+
 /// A condition on rows of `agent a`, with the values that are bound to it.
 pub(super) struct Condition {
     pub(super) text: String,
@@ -238,26 +266,10 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// What a question asks for beside its selector.
-    fn of(live: &Live, query: &AgentQuery) -> Self {
+    /// What a query asks for beside its selector and [`session_tests`].
+    fn of(query: &AgentQuery) -> Self {
         let text = if query.include_replaced { "TRUE" } else { "a.replaced_by IS NULL" };
         let mut condition = Self { text: text.to_owned(), values: Vec::new(), is_filtered: false };
-        match query.state {
-            None => {}
-            Some(ConnectionState::Connected) => {
-                condition.and(&format!("{} AND a.silent_since IS NULL", connected(live)));
-            }
-            Some(ConnectionState::Silent) => {
-                condition.and(&format!("{} AND a.silent_since IS NOT NULL", connected(live)));
-            }
-            Some(ConnectionState::Disconnected) => condition.and(&format!("NOT ({})", connected(live))),
-        }
-        match query.health {
-            None => {}
-            Some(HealthFilter::Healthy) => condition.and(&format!("{} = 1", health(live))),
-            Some(HealthFilter::Unhealthy) => condition.and(&format!("{} = 0", health(live))),
-            Some(HealthFilter::Unknown) => condition.and(&format!("{} IS NULL", health(live))),
-        }
         condition.about_config(query);
         condition
     }

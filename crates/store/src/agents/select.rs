@@ -29,7 +29,7 @@ impl Selected {
         selector: &Selector,
         scope: Option<&Scope>,
     ) -> Result<Self, StoreError> {
-        let selected = Self::of(conn, selector)?;
+        let mut selected = Self::of(conn, selector)?;
         let Some(scope) = scope else { return Ok(selected) };
         let mut allowed = IdSet::default();
         for set in &scope.agents {
@@ -39,37 +39,30 @@ impl Selected {
                 Self::AllBut(_) => return Ok(selected),
             }
         }
-        match &selected {
-            Self::Only(ids) => allowed.intersect(ids),
-            Self::AllBut(ids) => allowed.subtract(ids),
-        }
-        Ok(Self::Only(allowed))
+        selected.restrict(true, allowed);
+        Ok(selected)
     }
 
     fn meeting(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
-        let mut only: Option<IdSet> = None;
-        let mut but = IdSet::default();
+        let mut selected = Self::AllBut(IdSet::default());
         for requirement in requirements {
             let (is_wanted, found) = agents_with(conn, requirement)?;
-            if !is_wanted {
-                but.union(found);
-                continue;
-            }
-            only = Some(match only.take() {
-                None => found,
-                Some(mut both) => {
-                    both.intersect(&found);
-                    both
-                }
-            });
+            selected.restrict(is_wanted, found);
         }
-        Ok(match only {
-            Some(mut only) => {
-                only.subtract(&but);
-                Self::Only(only)
+        Ok(selected)
+    }
+
+    /// Keeps only the agents in a set if they are wanted, and otherwise removes them.
+    pub(super) fn restrict(&mut self, is_wanted: bool, mut set: IdSet) {
+        match (&mut *self, is_wanted) {
+            (Self::Only(ids), true) => ids.intersect(&set),
+            (Self::Only(ids), false) => ids.subtract(&set),
+            (Self::AllBut(ids), false) => ids.union(set),
+            (Self::AllBut(ids), true) => {
+                set.subtract(ids);
+                *self = Self::Only(set);
             }
-            None => Self::AllBut(but),
-        })
+        }
     }
 
     pub(super) fn contains(&self, id: i64) -> bool {

@@ -86,6 +86,35 @@ async fn agents_are_found_by_state_health_and_selector_together() {
     assert_eq!(found(&world, query).await, [3, 2]);
 }
 
+/// Short pages in name order come from sets and the name index, and other orders from the rows.
+#[tokio::test]
+async fn state_and_health_filters_find_the_same_agents_in_the_name_index_as_in_the_rows() {
+    use ConnectionState::{Connected, Disconnected, Silent};
+    use HealthFilter::{Healthy, Unhealthy, Unknown};
+    let world = fleet().await;
+    for selector in ["", "host.name!=h-1", "service.name", "service.name in (core,app)"] {
+        for state in [None, Some(Connected), Some(Silent), Some(Disconnected)] {
+            for health in [None, Some(Healthy), Some(Unhealthy), Some(Unknown)] {
+                let selector = Selector::parse(selector).unwrap();
+                let mut query = AgentQuery { selector, state, health, ..AgentQuery::default() };
+                let mut expected =
+                    found(&world, AgentQuery { sort: sort("last_seen"), ..query.clone() }).await;
+                expected.sort_by_key(|n| [6, 5, 3, 4, 1, 2].iter().position(|it| it == n));
+                query.limit = 1;
+                let mut seen = Vec::new();
+                loop {
+                    let page = world.store.list_agents(query.clone()).await.unwrap();
+                    assert_eq!(page.total, expected.len() as u64, "{query:?}");
+                    seen.extend(numbers(page.items.into_iter().map(|agent| agent.uid)));
+                    let Some(next) = page.next else { break };
+                    query.cursor = Some(next);
+                }
+                assert_eq!(seen, expected, "{query:?}");
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn every_order_goes_both_ways() {
     let world = fleet().await;
