@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::budget::{Budget, FREE, Held};
+use crate::tls::TlsStream;
 
 /// How much of what a peer sends after our close frame is read and forgotten, in bytes.
 const FORGET_UP_TO: usize = 64 * 1024 * 1024;
@@ -25,22 +26,42 @@ const READ_AHEAD: usize = 8 * 1024;
 /// The header of a control frame from a client, in bytes.
 const CONTROL_HEADER: usize = 6;
 
-/// The stream below a WebSocket. A plain socket is used directly, anything else through hyper's wrapper.
+/// The stream below a WebSocket. Our own are stored inline: each of the boxes in hyper's wrapper costs a cache miss per message.
 pub(crate) enum Socket {
     Tcp(TcpStream),
+    Tls(TlsStream),
     Other(Box<TokioIo<Upgraded>>),
 }
 
 impl Socket {
     /// Takes the socket out of an upgraded connection, with what was read beyond the handshake.
     pub(crate) fn of(upgraded: Upgraded) -> (Self, Bytes) {
-        match upgraded.downcast::<TokioIo<TcpStream>>() {
-            // A copy: even when it is empty, what hyper gives back keeps its read buffer of 8 KiB alive.
-            Ok(parts) => (Self::Tcp(parts.io.into_inner()), Bytes::copy_from_slice(&parts.read_buf)),
-            Err(upgraded) => (Self::Other(Box::new(TokioIo::new(upgraded))), Bytes::new()),
-        }
+        Self::downcast(upgraded, Self::Tls)
+            .or_else(|upgraded| Self::downcast(upgraded, Self::Tcp))
+            .unwrap_or_else(|upgraded| (Self::Other(Box::new(TokioIo::new(upgraded))), Bytes::new()))
+    }
+
+    fn downcast<T: Stream + 'static>(
+        upgraded: Upgraded,
+        wrap: fn(T) -> Self,
+    ) -> Result<(Self, Bytes), Upgraded> {
+        let parts = upgraded.downcast::<TokioIo<T>>()?;
+        // A copy: even when it is empty, what hyper gives back keeps its read buffer of 8 KiB alive.
+        Ok((wrap(parts.io.into_inner()), Bytes::copy_from_slice(&parts.read_buf)))
+    }
+
+    fn stream(&mut self) -> Pin<&mut dyn Stream> {
+        Pin::new(match self {
+            Self::Tcp(tcp) => tcp,
+            Self::Tls(tls) => tls,
+            Self::Other(other) => &mut **other,
+        })
     }
 }
+
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// Tells the stream what became of the bytes that it counted.
 #[derive(Debug, Clone)]
@@ -123,8 +144,7 @@ impl AsyncRead for Metered {
                 buf.put_slice(fits);
                 this.ahead = Bytes::copy_from_slice(rest);
             }
-            Socket::Tcp(tcp) => ready!(Pin::new(tcp).poll_read(cx, buf))?,
-            Socket::Other(other) => ready!(Pin::new(&mut **other).poll_read(cx, buf))?,
+            socket => ready!(socket.stream().poll_read(cx, buf))?,
         }
         Poll::Ready(this.count(buf.filled().len() - before))
     }
@@ -132,31 +152,19 @@ impl AsyncRead for Metered {
 
 impl AsyncWrite for Metered {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.get_mut().socket {
-            Socket::Tcp(tcp) => Pin::new(tcp).poll_write(cx, buf),
-            Socket::Other(other) => Pin::new(&mut **other).poll_write(cx, buf),
-        }
+        self.get_mut().socket.stream().poll_write(cx, buf)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().socket {
-            Socket::Tcp(tcp) => Pin::new(tcp).poll_flush(cx),
-            Socket::Other(other) => Pin::new(&mut **other).poll_flush(cx),
-        }
+        self.get_mut().socket.stream().poll_flush(cx)
     }
 
     /// Ends our direction, then reads and forgets what the peer still sends, up to a bound.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if !this.shut {
-            let shut = match &mut this.socket {
-                Socket::Tcp(tcp) => Pin::new(tcp).poll_shutdown(cx),
-                Socket::Other(other) => Pin::new(&mut **other).poll_shutdown(cx),
-            };
-            match shut {
-                Poll::Ready(Ok(())) => this.shut = true,
-                other => return other,
-            }
+            ready!(this.socket.stream().poll_shutdown(cx))?;
+            this.shut = true;
         }
         this.poll_forget(cx)
     }
@@ -167,11 +175,7 @@ impl Metered {
         let mut scrap = [0u8; 4096];
         while self.forgotten < FORGET_UP_TO {
             let mut buf = ReadBuf::new(&mut scrap);
-            let read = match &mut self.socket {
-                Socket::Tcp(tcp) => Pin::new(tcp).poll_read(cx, &mut buf),
-                Socket::Other(other) => Pin::new(&mut **other).poll_read(cx, &mut buf),
-            };
-            match read {
+            match self.socket.stream().poll_read(cx, &mut buf) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(())) if !buf.filled().is_empty() => self.forgotten += buf.filled().len(),
                 Poll::Ready(_) => break,
