@@ -8,8 +8,9 @@ use model::UnixMillis;
 use model::assignment::delivery::bit;
 use model::health::unhealthy_components;
 use model::state::PollGap;
+use opamp_proto::glance::HealthOutline;
 use opamp_proto::server::Kept;
-use opamp_proto::wire::ComponentHealth;
+use opamp_proto::wire::{ComponentHealth, Message as _};
 use store::AgentWrite;
 
 use super::OfferedCredential;
@@ -117,7 +118,7 @@ impl AgentState {
     /// Notes what an encoded ComponentHealth says. A Collector and the upstream supervisor report themselves unhealthy
     /// on their way to an orderly goodbye, which is no lost health; after a crash, the supervisor reports the cause.
     pub(crate) fn set_health(&self, encoded: &[u8]) {
-        let Ok(health) = <ComponentHealth as prost::Message>::decode(encoded) else {
+        let Ok(health) = HealthOutline::decode(encoded) else {
             return self.health.store(0, Ordering::Relaxed);
         };
         let is_stopping = !health.healthy
@@ -132,9 +133,12 @@ impl AgentState {
         self.health.store(1 + u8::from(health.healthy), Ordering::Relaxed);
         self.started.store(health.start_time_unix_nano, Ordering::Relaxed);
         self.idle.store(self.started() == 0 && health.status == "no configuration", Ordering::Relaxed);
-        let unhealthy = unhealthy_components(&health).iter().fold(0, |set, path| set | bit(&[path]));
+        // Most reports have no unhealthy component, and so need no names.
+        let components = health.components_healthy();
+        let tree = (components == Some(false)).then(|| ComponentHealth::decode(encoded).ok()).flatten();
+        let unhealthy = tree.iter().flat_map(unhealthy_components).fold(0, |set, path| set | bit(&[&path]));
         self.unhealthy_components.store(unhealthy, Ordering::Relaxed);
-        self.has_components.store(!health.component_health_map.is_empty(), Ordering::Relaxed);
+        self.has_components.store(components.is_some(), Ordering::Relaxed);
     }
 
     /// What it is to run, and how far it is.
