@@ -219,8 +219,12 @@ impl Runtime {
     }
 
     fn tls(&self, source: &server_base::ca::CertificateSource) -> io::Result<TlsSource> {
-        let plain = source.server_config(&[b"http/1.1"]).map_err(io::Error::other)?;
-        let mutual = source.mutual_config(&[b"http/1.1"]).map_err(io::Error::other)?;
+        let mut plain = source.server_config(&[b"http/1.1"]).map_err(io::Error::other)?;
+        let mut mutual = source.mutual_config(&[b"http/1.1"]).map_err(io::Error::other)?;
+        // Agents reconnect when this process has ended, and its 256 cached sessions with it.
+        for config in [&mut plain, &mut mutual] {
+            Arc::make_mut(config).send_tls13_tickets = 0;
+        }
         let server = self.server.clone();
         Ok(Arc::new(move || {
             Arc::clone(if server.handler().trust.wants_certificates() { &mutual } else { &plain })
