@@ -45,6 +45,8 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(5);
 /// Connections on which projects are deployed.
 const DEPLOYING: usize = 4;
+/// Each project takes one of the 4,096 subnets of the default network range.
+const MAX_PROJECTS: usize = 1_000;
 const COMPOSE: &str = "services: {web: {image: 'bench/web:1', environment: {A: b}}}\n";
 
 /// What docs/guide/benchmarks.md gives the reasons for.
@@ -66,8 +68,8 @@ mod most {
 /// What to measure.
 #[derive(Debug, clap::Args)]
 pub(super) struct HostsArgs {
-    /// Number of simulated hosts, with one project per host
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    /// Number of simulated hosts; up to 1000 of them get one project each
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=15_000))]
     hosts: u16,
     /// Idle duration in seconds
     #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=3_600))]
@@ -102,8 +104,8 @@ async fn measured(hosts: usize, idle: Duration) -> anyhow::Result<Limits> {
     let mut limits = Limits::default();
     bench.warm_up().await?;
     let mut fleet = bench.joins(hosts, &mut limits).await?;
-    bench.deploys(hosts, &mut limits).await?;
-    bench.pushes(hosts, &mut limits).await?;
+    bench.deploys(hosts.min(MAX_PROJECTS), &mut limits).await?;
+    bench.pushes(hosts.min(MAX_PROJECTS), &mut limits).await?;
     bench.idles(hosts, idle, &mut limits).await?;
     match fleet.iter_mut().find_map(JoinSet::try_join_next) {
         Some(ended) => Err(ended?.context("a host did not stay connected")),
