@@ -19,7 +19,7 @@ from cluster import Cluster
 from pebble import self_signed
 from world import Child, World, check, descendants, wait_for
 
-TARGETS = {"Caddy": 1.5, "nginx": 0.7}
+TARGETS = {"Caddy": 1.5, "nginx": 1.0}
 RULES_TARGET = 0.9
 PROJECT = "services: {web: {image: 'lab/busybox:1', command: [sleep, '3600'], x-muster: {domains: {name: bench.test, https: false}}}}"
 CANARY = "services: {{web: {{image: 'lab/busybox:1', command: [sleep, '{}'], x-muster: {{canary: {{stages: [25], soak: 1h}}}}}}}}"
@@ -178,38 +178,40 @@ def measure(cluster: Cluster, proxy: Proxy, scheme: str, seconds: int) -> float:
     )
 
 
+def compare(cluster: Cluster, own: Proxy, others: list[tuple[Proxy, float]], rounds: int, seconds: int) -> None:
+    """Prints a table of paired rounds. Each of `others` has the ratio that `own` should reach."""
+    proxies = [own, *(it for it, _ in others)]
+    titles = [*(it.name for it in proxies), *(f"to {it.name}" for it, _ in others)]
+    print(f"| ingress, requests per CPU-second, median of {rounds} | {' | '.join(titles)} |")
+    print("|---|" + "--:|" * len(titles))
+    for scheme in ("http", "https"):
+        results = [
+            {it.name: measure(cluster, it, scheme, seconds) for it in (proxies[::-1] if number % 2 else proxies)}
+            for number in range(rounds)
+        ]
+        cells = [f"{statistics.median(result[it.name] for result in results):,.0f}" for it in proxies]
+        for other, target in others:
+            ratio = statistics.median(result[own.name] / result[other.name] for result in results)
+            cells.append(f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})")
+        print(f"| {scheme.upper()} | {' | '.join(cells)} |", flush=True)
+
+
 def main() -> None:
     if missing := [
         tool for tool in ("caddy", "nginx", "wrk", "openssl") if not shutil.which(tool)
     ]:
         print(f"skipped: ingress: {', '.join(missing)} not installed")
         return
-    rounds, seconds = (1, 2) if "--quick" in sys.argv else (5, 3)
+    quick = "--quick" in sys.argv
     with World("bench") as world:
         cluster = Cluster(world, 1, os.environ["LAB_ENGINE"])
-        proxies = start(cluster)
-        listed = replace(proxies[0], name="IP list", domain="rules.test")
-        pair = replace(proxies[0], name="two replicas", domain="pair.test")
-        print(
-            f"| ingress, requests per CPU-second, median of {rounds} | Muster | Caddy | nginx | to Caddy | to nginx | with an IP list and a canary | the same, to two replicas |"
-        )
-        print("|---|--:|--:|--:|--:|--:|--:|--:|")
-        for scheme in ("http", "https"):
-            results = [
-                {it.name: measure(cluster, it, scheme, seconds) for it in (pair, listed, *proxies)}
-                for _ in range(rounds)
-            ]
-            cells = [
-                f"{statistics.median(result[it.name] for result in results):,.0f}"
-                for it in proxies
-            ]
-            comparisons = [("Muster", name, target) for name, target in TARGETS.items()]
-            for own, other, target in [*comparisons, (listed.name, "Muster", RULES_TARGET), (listed.name, pair.name, RULES_TARGET)]:
-                ratio = statistics.median(result[own] / result[other] for result in results)
-                cells.append(
-                    f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})"
-                )
-            print(f"| {scheme.upper()} | {' | '.join(cells)} |")
+        muster, *others = start(cluster)
+        compare(cluster, muster, [(it, TARGETS[it.name]) for it in others], *((1, 2) if quick else (5, 3)))
+        print()
+        rules = replace(muster, name="IP list and canary", domain="rules.test")
+        plain = [replace(muster, name="one replica"), replace(muster, name="two replicas", domain="pair.test")]
+        # Single rounds vary by more than the margin of this target, so it needs many.
+        compare(cluster, rules, [(it, RULES_TARGET) for it in plain], 1 if quick else 30, 1)
 
 
 if __name__ == "__main__":
