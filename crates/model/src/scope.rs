@@ -328,6 +328,23 @@ mod tests {
     }
 
     #[test]
+    fn a_list_has_at_most_100_entries() {
+        let parse = |count| Scope::parse(&vec!["shop".to_owned(); count], &[], &[], &[]).err();
+        assert_eq!([parse(100), parse(101)], [None, Some(InvalidScope::TooMany)]);
+    }
+
+    #[test]
+    fn projects_run_on_the_hosts_of_their_scope_or_anywhere_if_it_names_none() {
+        let allows = |hosts: &[&str], team: &str| {
+            scope(json!({ "hosts": hosts })).allows_placement(&[("team".into(), team.into())].into())
+        };
+        assert_eq!(
+            [allows(&["team=a"], "a"), allows(&["team=a"], "b"), allows(&[], "b")],
+            [true, false, true]
+        );
+    }
+
+    #[test]
     fn an_intersection_is_within_both() {
         let one = scope(json!({"projects": ["shop-*", "blog"], "agents": ["team=a"], "hosts": ["team=a"]}));
         let other =

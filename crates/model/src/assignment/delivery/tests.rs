@@ -140,6 +140,59 @@ fn an_exporter_fails_beside_one_that_works_and_one_that_was_broken() {
 }
 
 #[test]
+fn every_exporter_is_judged_whatever_its_bit() {
+    assert_eq!(bits(1 << 63 | 4).collect::<Vec<_>>(), [4, 1 << 63]);
+    let (sending, bit) = (u64::MAX, 1 << 40);
+    let others = Exporters { sending: !bit, ..Exporters::default() };
+    for (after, symptom) in [
+        (Exporters { stalled: bit, ..others }, Symptom::Stalled),
+        (Exporters { losing: bit, ..others }, Symptom::Loss),
+        (Exporters { starved: bit, ..others }, Symptom::Starved),
+    ] {
+        let before = Exporters { sending, ..Exporters::default() };
+        let seen =
+            verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
+        assert_eq!(seen[2], Verdict::Failing(symptom, Scope::Exporter(bit)));
+    }
+}
+
+#[test]
+fn an_exporter_that_was_not_always_fed_may_go_without_data() {
+    let seen = verdicts(6, 0, |sample, number| {
+        sample.exporters = Exporters {
+            sending: (number == -2).into(),
+            starved: (number != -2).into(),
+            ..Exporters::default()
+        };
+    });
+    assert_eq!(seen, [Verdict::Delivering; 6]);
+}
+
+#[test]
+fn a_steady_loss_is_tolerated_up_to_the_margin() {
+    let before = (100, 70, 30, false);
+    assert_eq!(verdict(before, &[(100, 61, 39, false); 3]), Verdict::Delivering);
+    assert_eq!(verdict(before, &[(100, 59, 41, false); 3]), Verdict::Failing(Symptom::Loss, LOGS));
+}
+
+#[test]
+fn a_symptom_is_shared_in_the_scope_in_which_the_others_have_it() {
+    let mut sample = samples([(100, 0, 0, false)])[0];
+    sample.exporters.starved = 1;
+    let shares = |sample: &Sample, scope, symptom| {
+        let mut others = Others::default();
+        others.add(sample, sample.to);
+        others.share(scope, symptom)
+    };
+    assert!(shares(&sample, Scope::Agent, Symptom::Undelivered));
+    assert!(shares(&sample, EXPORTER, Symptom::Starved));
+    sample.signals[0] = Flow { accepted: 100, sent: 100, lost: 0 };
+    assert!(shares(&sample, LOGS, Symptom::Undelivered));
+    assert!(!shares(&sample, Scope::Agent, Symptom::Undelivered));
+    assert_eq!(sample.sent_per_second().to_string(), "10");
+}
+
+#[test]
 fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
     let held = |is_dead: bool| {
         verdicts(40, 120, move |sample, number| {

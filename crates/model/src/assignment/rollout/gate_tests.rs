@@ -270,6 +270,42 @@ fn an_agent_that_reports_no_status_may_be_unhealthy_while_it_restarts() {
 }
 
 #[test]
+fn the_status_counts_agents_and_what_each_gate_covers() {
+    let agents = vec![SOUND, SOUND, harmed(Harm::Fails, 1), Agent { was_healthy: false, ..SOUND }];
+    let mut world = World::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
+    assert_eq!(world.run(10), None);
+    let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, validation: 0 };
+    let phase = Some(Phase::Soaking(UnixMillis(62_000)));
+    let expected = Status { phase, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };
+    assert_eq!(world.rollout.status(world.now()), expected);
+    world.rollout.pardon(uid(2));
+    assert_eq!(world.rollout.watched().len(), 3);
+}
+
+#[test]
+fn a_component_that_recovers_with_the_revision_is_no_failure() {
+    let mut world = World::new(vec![SOUND], 100, Strategy { soak_seconds: Some(60), ..Strategy::default() });
+    assert_eq!(world.run(3), None);
+    world.rollout.check_components(uid(0), Some(0), world.now());
+    assert_eq!(world.rollout.evaluate(UnixMillis(30_000)), []);
+}
+
+#[test]
+fn goodbyes_stop_a_rollout_only_above_the_churn_of_the_others() {
+    for (others, stops) in [(0, true), (80, false)] {
+        let mut world = World::new(vec![SOUND; 100], 10, Strategy::default());
+        assert_eq!(world.run(5), None);
+        world.rollout.set_others_departed(others);
+        for number in 0..5 {
+            world.rollout.look(uid(number), false, None, world.now());
+            world.rollout.set_departed(uid(number), true);
+        }
+        let step = world.rollout.step(UnixMillis(70_000), 90);
+        assert_eq!(matches!(step, Step::Stop(_)), stops, "{step:?}");
+    }
+}
+
+#[test]
 fn the_telemetry_gate_can_be_switched_off() {
     let off = Strategy { telemetry_gate: Some(false), ..Strategy::default() };
     assert_eq!(World::new(vec![harmed(Harm::StopsDelivering, 0); 2], 50, off).run(3600), Some(Step::Finish));
