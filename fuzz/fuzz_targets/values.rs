@@ -1,0 +1,35 @@
+//! Short values from flags and the API: each is refused, or reads back from its own text.
+#![no_main]
+
+use std::fmt::{Debug, Display};
+use std::str::FromStr;
+
+use libfuzzer_sys::fuzz_target;
+use model::UnixMillis;
+use model::assignment::strategy::Budget;
+use model::schedule::Schedule;
+use model::scope::{LabelSet, Pattern};
+
+fn round_trips<T: FromStr + Display + PartialEq + Debug>(text: &str) {
+    let Ok(value) = text.parse::<T>() else { return };
+    assert_eq!(value.to_string().parse().ok(), Some(value), "{text:?}");
+}
+
+fuzz_target!(|text: &str| {
+    round_trips::<model::ImageRef>(text);
+    round_trips::<model::hosting::Subnet>(text);
+    round_trips::<store::Cursor>(text);
+    round_trips::<Budget>(text);
+    if let Ok(set) = LabelSet::try_from(text.to_owned()) {
+        assert_eq!(LabelSet::try_from(set.to_string()), Ok(set));
+    }
+    if let Ok(pattern) = Pattern::try_from(text.to_owned()) {
+        assert!(pattern.matches(text));
+    }
+    model::duration::parse(text);
+    let _ = model::service::domain::parse(text);
+    let now = UnixMillis(1_800_000_000_000);
+    if let Ok(schedule) = Schedule::parse(text, Some("Europe/Berlin")) {
+        assert!(schedule.next(now).is_none_or(|next| next > now));
+    }
+});
