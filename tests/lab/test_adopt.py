@@ -77,6 +77,9 @@ def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_cons
     debian_images.unpack_postgresql()
     cluster.lab.load(debian_images.archive(), [host])
     host.run(str(binary()), "agent", "host-access", "allow")
+    # Followed from the start: the engine keeps only 256 events, and each health check makes three.
+    events = world.start("events", host.command("docker", "events", "--since=1", "--filter=event=start", "--filter=event=die",
+                                                '--format={{.Action}} {{index .Actor.Attributes "com.docker.compose.service"}}'))
     compose_up(cluster, host)
     writer = Writer(world, cluster.lab.wire.path, host.ip, 8080, pause=0.2)
     writer.until_writing()
@@ -122,6 +125,10 @@ def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_cons
     equal(writer.acknowledged() - set(rows), set(), "acknowledged rows that are lost")
     equal(writer.acknowledged() - set(host.path(f"{DIRECTORY}/data/notes").read_text().split()), set(), "lines that are lost")
     equal(cluster.host_of("wiki", "postgres"), host, "the database's host")
-    _, events = host.run("docker", "events", "--since", "1", "--until", "0s", "--filter", "type=container", "--filter", "image=lab/postgres:15",
-                         "--filter", "event=start", "--filter", "event=die", "--format", "{{.Action}}")
-    check(events.split() and "start start" not in " ".join(events.split()), f"two databases ran at once: {events.split()}")
+
+    def databases():
+        return [line.split()[0] for line in events.lines if line.endswith((" db", " postgres"))]
+
+    # Compose, the failed adoption, the original again, the adoption, the rename, the update and the rollback.
+    wait_for("the events of seven databases", lambda: databases().count("start") >= 7)
+    check("start start" not in " ".join(databases()), f"two databases ran at once: {events.lines}")
