@@ -451,7 +451,8 @@ fn planned_service(
     } else if let Some(current) = current.filter(|it| is_anew(&it.container_hash, &release.container_hash)) {
         release.container_hash.clone_from(&current.container_hash);
     }
-    if let Some(current) = current.filter(|it| it.container_hash == release.container_hash) {
+    // Moving or restarting unchanged containers must not change their image.
+    if let Some(current) = current.filter(|_| same && !force && !failed) {
         release.spec.image_pins.clone_from(&current.spec.image_pins);
     }
     release.spec.update.replaces_running = completion::replaces_running(world, &service, current, &release);
