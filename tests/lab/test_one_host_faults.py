@@ -247,7 +247,13 @@ def test_state_7_a_project_that_a_restored_control_plane_does_not_know_gets_its_
     for host in ground.hosts:
         plane.until_host(host.name, "online", 90)
     started = container()
-    code, said = plane.deploy("kept", projects.kept(port=NEW))
+
+    def deploy_again():
+        """A host is online before it has reported its volumes. Until then, the deployment is refused for that reason."""
+        code, said = plane.deploy("kept", projects.kept(port=NEW))
+        return None if code != 0 and "has not reported its volumes yet" in said else (code, said)
+
+    code, said = wait_for("the hosts to report their volumes", deploy_again, 60, pause=0.5)
     check(code != 0 and before[0] in said and f"muster hosts set {there.name} --adopting=false" in said, f"deployed again it ended with {code}: {said}")
     equal((volumes(there), volumes(elsewhere), container()), (before, [], started), "what there was")
     for host in ground.hosts:
