@@ -411,8 +411,6 @@ def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_
 def test_a_2_gib_backup_and_its_restore_pass_nginx_and_a_failing_s3_with_at_most_half_of_it_repeated(world):
     size, cluster = 2 << 30, Cluster(world, hosts=1, joined=False)
     plane, host = cluster.plane, cluster.hosts[0]
-    if optimised := os.environ.get("MUSTER_INSTALLED_BIN"):  # An unoptimised server encrypts only about 4 MB/s.
-        cluster.replace_plane(pathlib.Path(optimised))
     join(plane, host)
     wire.run("mount", "-o", "remount,size=6g", str(host.folder / "disk"))
     bucket, proxy = s3.Seaweed(world, cluster.lab), s3.Unreliable(world, cluster.lab)
