@@ -4,6 +4,7 @@ Configurations are written here so that a test reads them beside the command tha
 their quirks are in ../README.md and in their own headers.
 """
 
+import contextlib
 import json
 import os
 import pathlib
@@ -16,11 +17,16 @@ from world import BIN, CACHE, ROOT, check, wait_for
 
 BEAT = 1  # seconds between heartbeats or polls of every peer that lets us choose
 
+# Below the ephemeral range, so that the kernel cannot assign one to another socket before its program listens.
+PORTS = iter(range(20_000 + os.getpid() % 80 * 100, 30_000))
+
 
 def free_port():
-    """A port that was free a moment ago, for programs that cannot take one of the kernel's choice."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
+    """An unused port, for programs that cannot take one of the kernel's choice."""
+    for port in PORTS:
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise OSError("no free port below 30000")
 
 
 def go_agent(world, url, token, name, *more, ca=None):

@@ -1,4 +1,7 @@
-//! Ports over real sockets on loopback; the kernel chooses every port.
+//! Ports over real sockets on loopback.
+
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
 use host_proto::desired::{RouteKind, Upstream};
 use testkit::until_async;
@@ -276,9 +279,16 @@ fn on_all_and_one(kind: RouteKind, port: u16, upstream: SocketAddr) -> [Route; 2
     [Route { id: "rte_wide".parse().unwrap(), listen_ip: None, ..narrow.clone() }, narrow]
 }
 
-/// A port that was free on all addresses a moment ago.
+/// A free TCP and UDP port below the ephemeral range, so that the kernel cannot assign it to another test meanwhile.
+/// Each test process starts its search at a different port.
 fn free_port() -> u16 {
-    std::net::TcpListener::bind("[::]:0").unwrap().local_addr().unwrap().port()
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let candidate = |_| 10_000 + (std::process::id() * 8 + TRIED.fetch_add(1, Relaxed)) % 10_000;
+    let is_free = |port: &u16| {
+        let address = (Ipv6Addr::UNSPECIFIED, *port);
+        std::net::TcpListener::bind(address).is_ok() && std::net::UdpSocket::bind(address).is_ok()
+    };
+    (0..1_000).map(candidate).map(|port| port as u16).find(is_free).expect("a free port")
 }
 
 async fn all_listen(ports: &mut Ports, routes: &[Route]) {
@@ -340,8 +350,8 @@ async fn a_port_on_an_address_that_the_host_does_not_have_is_told_while_the_wide
 #[tokio::test]
 async fn a_port_of_one_address_stays_open_when_another_program_keeps_it_from_becoming_wider() {
     let (a, _a) = replica("a").await;
-    let foreign = TcpListener::bind("127.0.0.2:0").await.unwrap();
-    let port = foreign.local_addr().unwrap().port();
+    let port = free_port();
+    let _foreign = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
     let [wide, narrow] = on_all_and_one(RouteKind::Tcp, port, a);
     let mut ports = Ports::new(4096);
     all_listen(&mut ports, std::slice::from_ref(&narrow)).await;
