@@ -283,6 +283,29 @@ fn r30_one_that_does_not_stop_is_killed_then_removed_by_force_then_stuck() {
     assert!(world.containers().is_empty());
 }
 
+#[test]
+fn r30_an_exited_container_is_removed_without_a_stop_or_a_kill() {
+    let mut world = World::settled(state(1));
+    world.spec(1).desired = DesiredRun::Absent;
+    world.container("rep_1").state = ContainerState::Exited;
+    for expected in ["remove", "remove", "remove by force"] {
+        let plan = world.plan();
+        assert_eq!(plan.steps[0].actions.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
+        world.carry_out(plan, &mut |_| Some(TroubleKind::Retry));
+        world.wait(Duration::from_secs(60));
+    }
+}
+
+#[test]
+fn only_volumes_that_the_state_does_not_list_are_reported_as_left() {
+    let mut desired = state(0);
+    desired.volumes = vec![volume(1), volume(2)];
+    let mut world = World::settled(desired);
+    world.desired.volumes.pop();
+    let left = reconcile::volumes::left(&world.desired, &world.actual, 10).unwrap();
+    assert_eq!(left.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["muster-data-2"]);
+}
+
 /// As after an engine that was killed while it started one: its own parts are in the way of this container for ever.
 #[test]
 fn r30_one_that_cannot_be_started_again_and_again_is_made_anew_but_not_without_a_fresh_state() {

@@ -207,3 +207,20 @@ impl Released {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assignment::RevisionId;
+
+    #[test]
+    fn a_report_without_a_start_time_does_not_hide_the_next_restart() {
+        let now = UnixMillis(1_000);
+        let mut agent = Released::new(&Grant::new(RevisionId(2), 1, true, now), ANSWER_WITHIN);
+        agent.applied_at = Some(now);
+        for (started, restarts) in [(5, 0), (0, 0), (5, 0), (0, 0), (6, 1)] {
+            agent.observe(Incarnation { started, session: 1 }, Duration::ZERO, now);
+            assert_eq!(agent.restarts, restarts, "after the start time {started}");
+        }
+    }
+}
