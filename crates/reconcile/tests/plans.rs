@@ -5,18 +5,10 @@ mod world;
 
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy, VolumeState};
+use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy};
 use host_proto::report::HealthState;
 use reconcile::{Actual, ContainerState, FileSeen, Seen, TroubleKind, Why};
-use world::{World, container, file, network, replica, state, volume};
-
-/// Compares a plan with its text; the text's indentation is that of the test.
-fn check(world: &World, expected: &str) {
-    let shown = world.plan().to_string();
-    let shown: Vec<&str> = shown.lines().map(str::trim).collect();
-    let expected: Vec<&str> = expected.trim().lines().map(str::trim).collect();
-    assert_eq!(shown, expected, "\n{}", world.plan());
-}
+use world::{World, check, container, file, network, replica, state, volume};
 
 #[test]
 fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {
@@ -296,16 +288,6 @@ fn r30_an_exited_container_is_removed_without_a_stop_or_a_kill() {
     }
 }
 
-#[test]
-fn only_volumes_that_the_state_does_not_list_are_reported_as_left() {
-    let mut desired = state(0);
-    desired.volumes = vec![volume(1), volume(2)];
-    let mut world = World::settled(desired);
-    world.desired.volumes.pop();
-    let left = reconcile::volumes::left(&world.desired, &world.actual, 10).unwrap();
-    assert_eq!(left.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["muster-data-2"]);
-}
-
 /// As after an engine that was killed while it started one: its own parts are in the way of this container for ever.
 #[test]
 fn r30_one_that_cannot_be_started_again_and_again_is_made_anew_but_not_without_a_fresh_state() {
@@ -447,89 +429,6 @@ fn the_next_singleton_is_made_beside_the_one_before_and_started_when_that_is_gon
     assert_eq!(plan.steps[1].needs, [plan.steps[0].item.clone()], "{plan}");
     world.settle();
     assert_eq!((world.containers().len(), world.container("rep_9").state), (1, ContainerState::Running));
-}
-
-#[test]
-fn r43_a_volume_goes_only_with_its_confirmation_and_when_nothing_uses_it() {
-    let mut desired = state(1);
-    desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.container("rep_1").volumes.insert("muster-data-1".to_owned());
-    world.desired.volumes[0].state = VolumeState::Delete;
-    let listed = std::mem::replace(&mut world.actual.volumes, Seen::Unknown("the engine is busy".to_owned()));
-    check(
-        &world,
-        "deferred:
-           ! volume muster-data-1: unknown: the engine is busy",
-    );
-    world.actual.volumes = listed;
-    let refused = "deferred:
-        ! volume muster-data-1: not removed: the desired state announced fewer removals";
-    check(&world, refused);
-    assert_eq!(world.plan().refused.volumes, 1);
-    world.desired.removals.volumes = 1;
-    check(
-        &world,
-        "deferred:
-           ! volume muster-data-1: not deleted: the confirmation does not name this volume",
-    );
-    world.desired.volumes[0].delete_confirmation = Some("vol_1".to_owned());
-    check(
-        &world,
-        "deferred:
-           ! volume muster-data-1: waiting for shop-web-1 to be removed",
-    );
-    world.spec(1).desired = DesiredRun::Absent;
-    check(
-        &world,
-        "replicas:
-           - shop/web-1: stop within 10 s, remove
-         no longer needed:
-           - volume muster-data-1: delete muster-data-1 and its data",
-    );
-    world.settle();
-    assert!(world.volumes().ours.is_empty());
-}
-
-#[test]
-fn a_volume_that_the_state_does_not_list_any_more_is_kept() {
-    let mut desired = state(0);
-    desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.desired.volumes.clear();
-    world.desired.removals.volumes = 9;
-    check(&world, "nothing to do");
-}
-
-/// As after a restore of the control plane: what was deployed after the back-up and is deployed again has other identifiers.
-#[test]
-fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_plane_does_not_know() {
-    let mut desired = state(0);
-    desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.desired.volumes = vec![volume(2)];
-    check(
-        &world,
-        "deferred:
-           ! volume muster-data-2: this host has muster-data-1, an earlier volume of this name that is unknown to the control \
-         plane and may hold the data. Copy what you need, remove it with docker volume rm, and deploy again",
-    );
-    // Two that the control plane knows are its own business, as when one of them is on its way out.
-    world.desired.volumes.push(volume(1));
-    check(
-        &world,
-        "volumes:
-           + volume muster-data-2: create muster-data-2",
-    );
-    world.settle();
-    world.volumes().ours.remove("vol_2");
-    world.desired.volumes.pop();
-    world.volumes().ours.remove("vol_1");
-    check(
-        &world,
-        "volumes:
-           + volume muster-data-2: create muster-data-2",
-    );
 }
 
 #[test]

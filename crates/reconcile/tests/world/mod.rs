@@ -339,3 +339,11 @@ pub(crate) fn running(state: &DesiredState) -> BTreeSet<Item> {
     let wanted = state.replicas.iter().filter(|spec| spec.desired == DesiredRun::Running);
     wanted.map(|spec| Item::Replica(spec.replica_id.clone())).collect()
 }
+
+/// Compares a plan with its text; the text's indentation is that of the test.
+pub(crate) fn check(world: &World, expected: &str) {
+    let shown = world.plan().to_string();
+    let shown: Vec<&str> = shown.lines().map(str::trim).collect();
+    let expected: Vec<&str> = expected.trim().lines().map(str::trim).collect();
+    assert_eq!(shown, expected, "\n{}", world.plan());
+}
