@@ -1,5 +1,6 @@
 """A Docker engine as the tests see it: its API over the unix socket, and which of the two engines a host runs."""
 
+import contextlib
 import http.client
 import json
 import pathlib
@@ -72,7 +73,15 @@ class Engine:
             return False
 
     def containers(self, **filters):
-        """Also those that are not running; a filter is a list, as in `label=["a=b"]`."""
+        """Also those that are not running; a filter is a list, as in `label=["a=b"]`.
+
+        Docker lists a container as running only some time after its process has started and may have served requests.
+        Inspection waits for a start in progress, so every container that is not listed as running is inspected first.
+        """
+        idle = {**filters, "status": ["created", "restarting", "exited"]}
+        for container in self.call("GET", "/containers/json", all="1", filters=idle):
+            with contextlib.suppress(Refused):  # removed meanwhile
+                self.inspect(container["Id"])
         return self.call("GET", "/containers/json", all="1", filters=filters)
 
     def inspect(self, name):

@@ -106,7 +106,7 @@ def test_compose_options_reach_the_engine_and_host_access_needs_both_permissions
     took_effect(ground.one("keys", "web"), WEB)
     equal(ground.page(30000, seconds=20), "v1", "the automatic port")
     equal(fetched(ground, "keys", "initContainer.1", "Front_Page"), "v1", "a container_name")
-    equal(plane.services("keys")["once"]["state"], "completed", "a service that exits with 0")
+    wait_for("a service that exits with 0 to complete", lambda: plane.services("keys")["once"]["state"] == "completed", 30)
     check("hello" in plane.must("logs", "keys/terminal"), "the output of a TTY is missing")
     check("nothing to do" in plane.deployed("keys", text), "unchanged files were deployed again")
 

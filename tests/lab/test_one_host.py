@@ -35,6 +35,7 @@ def test_join_2_join_5_connect_3_a_machine_becomes_a_host_by_the_pasted_command(
     identity = host.path("/etc/5050/agent.json")
     equal(stat.S_IMODE(identity.stat().st_mode), 0o600, "mode of the identity")
     check("mst_join_" not in identity.read_text(), "the join token is not kept")
+    wait_for("the host to report its engine", lambda: ground.plane.host(host.name)["engine"], 20)
     seen = ground.plane.until_host(host.name, "online")
     equal(seen["machine_id"], host.path("/etc/machine-id").read_text().strip(), "machine-id")
     equal(seen["engine"], host.engine.call("GET", "/version")["Version"], "the engine's version")

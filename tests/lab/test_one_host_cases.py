@@ -179,7 +179,7 @@ def test_h60_a_host_that_is_rebooted_ten_times_serves_after_each(world):
             "the database by its name",
             lambda: ground.inside("shop", "web", "timeout", "3", "wget", "-q", "-O", "-", "http://db:5432/id", check_code=False)[0] == 0, 30,
         )
-    equal(set(ground.starts("shop")), ids, "the same containers")
+    wait_for("the same containers", lambda: set(ground.starts("shop")) == ids, 60)
     ground.foreign.untouched(restarted=True)
 
 

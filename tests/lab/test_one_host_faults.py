@@ -60,8 +60,8 @@ def test_state_4_r42_a_reboot_without_the_control_plane_brings_everything_back(w
     host.reboot()
     wait_for("both pages", lambda: ground.page(WEB) == "v1" and ground.page(PAGE) == "v1", 60)
     names_and_walls(ground)
+    wait_for("the same containers", lambda: set(ground.starts("shop")) | set(ground.starts("page")) == ids, 60)
     equal(ground.inside("shop", "worker", "cat", "/run/secrets/db_password"), projects.PASSWORD, "the secret")
-    equal(set(ground.starts("shop")) | set(ground.starts("page")), ids, "the same containers")
     started = {**ground.starts("shop"), **ground.starts("page")}
     ground.plane.start()
     ground.plane.until_host(host.name, "online")
