@@ -73,7 +73,7 @@ async function asInDocker(page, token) {
   return startCollector(await panel(page, 'supervisor.yaml').innerText(), token);
 }
 
-const withRealCollector = (start) => async (page, server) => {
+async function runRealCollector(start, page, server) {
   const backend = await startBackend();
   let stop;
   try {
@@ -105,7 +105,12 @@ const withRealCollector = (start) => async (page, server) => {
     await stop?.();
     backend.close();
   }
-};
+}
+
+// These cases take turns, because each Collector serves its own metrics on localhost:8888.
+let lastCollector;
+const withRealCollector = (start) => (page, server) =>
+  (lastCollector = Promise.allSettled([lastCollector]).then(() => runRealCollector(start, page, server)));
 
 async function startersAreValid(page, server) {
   await page.setViewportSize({ width: 1440, height: 2000 });
