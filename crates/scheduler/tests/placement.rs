@@ -5,6 +5,7 @@
 mod jobs;
 mod mesh;
 mod restore;
+mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

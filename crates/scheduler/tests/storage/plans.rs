@@ -1,0 +1,173 @@
+//! What a plan says about data that starts empty or is left behind.
+
+use host_proto::inventory::Storage;
+use scheduler::desired::engine_volume_name;
+
+use super::{NONE, neighbour, running, volume};
+
+const EMPTY: &str = "db (`data`) starts on a new, empty volume";
+
+#[test]
+fn an_edit_is_destructive_only_if_it_parts_a_service_from_its_data() {
+    let cases: [(&[&str], &[&str], &[&str]); 15] = [
+        (&[], &["db data:/d"], &[EMPTY]),
+        (&[], &["db data:/d:ro external:/e"], &[]),
+        (&["db data:/d logs:/l"], &["db data:/d logs:/l"], &[]),
+        (&["db data:/d"], &["db data:/elsewhere"], &[]),
+        (&["db data:/d"], &["-db", "pg data:/d"], &[]),
+        (&["db data:/d", "web data:/d"], &["db"], &[]),
+        (&["db data:/d"], &["db new:/d"], &["db (`new`) starts on a new, empty volume; `data` is kept"]),
+        (
+            &["db data:/d"],
+            &["-db", "pg new:/d"],
+            &["pg (`new`) starts on a new, empty volume; `data` is kept"],
+        ),
+        (&["db data:/d /srv/logs:/l"], &["db"], &["db does not use `data`, `/srv/logs`, which are kept"]),
+        (&["db data:/d", "web logs:/l"], &["db logs:/d"], &["db mounts `logs` at /d instead of `data`"]),
+        (&[], &["db ./site:/d"], &[]),
+        (&[], &["db ./pg:/d"], &["db (`./pg`) starts on a new, empty directory"]),
+        (&[], &["db ./pg:/d global"], &["db (`./pg`) starts on a new, empty directory"]),
+        (&["db ./pg:/d"], &["db ./pg:/d"], &[]),
+        (
+            &["db ./pg:/d"],
+            &["db ./new:/d"],
+            &["db (`./new`) starts on a new, empty directory; `./pg` is kept"],
+        ),
+    ];
+    for (before, changes, expected) in cases {
+        assert_eq!(running(before).destructive(changes), expected, "{before:?} with {changes:?}");
+    }
+}
+
+#[test]
+fn a_global_service_starts_empty_only_on_a_host_without_its_volume() {
+    let db = ["db data:/d named:/n global"];
+    let mut fleet = running(&db);
+    let own = [format!("{EMPTY}; each host of a global service has its own")];
+    assert_eq!(fleet.destructive(&db), NONE);
+    assert_eq!(fleet.review(&db, 1, &[]).destructive, own);
+    fleet.world.volumes[0].doomed = true;
+    assert_eq!(fleet.destructive(&db), own);
+}
+
+#[test]
+fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
+    let (db, mut fleet) = (["db data:/d"], running(&[]));
+    fleet.record(volume("data"), 0);
+    assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; its volume no longer exists on h1")]);
+    assert_eq!(fleet.destructive(&["db new:/d"]), ["db (`new`) starts on a new, empty volume"]);
+    assert_eq!(fleet.review(&db, 1, &[]).destructive, NONE);
+    fleet.inventory(0).truncated = true;
+    assert_eq!(fleet.destructive(&db), NONE);
+    fleet.inventory(0).truncated = false;
+    fleet.inventory(0).volumes = [engine_volume_name(&fleet.world, &fleet.world.volumes[0])].into();
+    assert_eq!(fleet.destructive(&db), NONE);
+}
+
+#[test]
+fn a_new_volume_names_the_data_that_the_user_may_have_meant() {
+    let (db, mut fleet) = (["db data:/d"], running(&[]));
+    let beside = |service| fleet.review(&db, 0, &[neighbour(service)]).destructive;
+    assert_eq!(beside("db data:/d"), [format!("{EMPTY}; it does not use the one of project wiki")]);
+    assert_eq!(beside("db other:/d"), [EMPTY]);
+    assert_eq!(beside("web data:/d"), [EMPTY]);
+    fleet.inventory(1).volumes.insert("shop_data".to_owned());
+    assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; it does not use shop_data on h2")]);
+    fleet.hosts[0] = crate::has(fleet.hosts[0].clone(), &[7]);
+    assert_eq!(fleet.destructive(&db), NONE, "a restored server takes its volume back");
+}
+
+#[test]
+fn a_named_volume_is_reused_unless_the_placement_excludes_its_host() {
+    let (empty, mut fleet) = ("db (`named`) starts on a new, empty volume", running(&[]));
+    assert_eq!(fleet.destructive(&["db named:/d"]), [empty]);
+    fleet.inventory(1).volumes.insert("pg".to_owned());
+    let found = fleet.review(&["db named:/d"], 1, &[]);
+    assert_eq!(found.destructive, NONE);
+    assert_eq!(found.warnings, ["db: uses the existing volume pg on h2"]);
+    assert_eq!(
+        fleet.destructive(&["db named:/d host=h1"]),
+        [format!("{empty}; pg on h2 is not used, because the placement excludes that host")]
+    );
+    fleet.hosts[1].inventory = None;
+    assert_eq!(
+        fleet.destructive(&["db named:/d"]),
+        [format!("{empty}, unless pg exists where it runs; h2 has not reported its volumes")]
+    );
+}
+
+#[test]
+fn a_host_path_does_not_follow_its_service() {
+    for db in [["db /srv/pg:/d"], ["db bound:/d"]] {
+        let fleet = running(&db);
+        assert_eq!(fleet.destructive(&db), NONE);
+        assert_eq!(
+            fleet.review(&db, 1, &[]).destructive,
+            ["db starts on h2, without the data in /srv/pg on h1"]
+        );
+    }
+}
+
+#[test]
+fn a_new_host_path_may_be_empty_unless_the_host_is_certain() {
+    let mut fleet = running(&[]);
+    let doubt = [
+        "db uses /srv/pg on h1, which may be empty; if the data is on another host, set x-muster.placement.host",
+    ];
+    assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), doubt);
+    for certain in ["db /srv/pg:/d host=h1", "db /srv/pg:/d global", "db /etc/ssl:/d"] {
+        assert_eq!(fleet.destructive(&[certain]), NONE, "{certain}");
+    }
+    fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
+    assert_eq!(fleet.destructive(&["db /srv/pg:/d /srv/app/logs:/l"]), doubt);
+    fleet.world.adoption = Some(fleet.adoption(0, "shop", Some("c1")));
+    assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), NONE);
+}
+
+#[test]
+fn an_anonymous_volume_is_left_behind_by_a_rename_or_another_mount() {
+    let left = "the anonymous volume of db at /cache is kept, but no longer used";
+    let cases: [(&str, &[&str], &[&str]); 9] = [
+        ("db /cache", &["db /cache"], &[]),
+        ("db", &["db"], &[]),
+        ("db", &["db external:/other"], &[]),
+        ("db external:/cache", &["db external:/cache"], &[]),
+        ("db", &["-db", "web"], &[]),
+        ("db", &["-db", "pg"], &[left]),
+        ("db", &["db external:/cache"], &[left]),
+        ("db /cache", &["db"], &[left]),
+        ("db /cache", &["db /new"], &[left, "db (`/new`) starts on a new, empty volume"]),
+    ];
+    for (before, changes, expected) in cases {
+        let fleet = running(&[before, "web"]).with_anonymous(0);
+        assert_eq!(fleet.destructive(changes), expected, "{before} with {changes:?}");
+    }
+}
+
+#[test]
+fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
+    let data = || Storage::volume("pg", None);
+    let unused = "h1 has a Docker Compose project shop, whose data this deployment does not use (volume pg)";
+    let adopt = "to take it over, run: muster adopt h1 shop";
+    let mut fleet = running(&[]).with_foreign("shop", data(), false);
+    assert_eq!(fleet.destructive(&["db external:/d"]), NONE);
+    for (host, project, fix) in [
+        (0, "shop", "it was adopted as wiki, so pass --project wiki"),
+        (1, "shop", adopt),
+        (0, "blog", adopt),
+    ] {
+        let mut wiki = neighbour("web");
+        wiki.adoption = Some(fleet.adoption(host, project, None));
+        assert_eq!(fleet.review(&["db"], 0, &[wiki]).destructive, [format!("{unused}; {fix}")]);
+    }
+    fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
+    for silent in [
+        fleet,
+        running(&["web"]).with_foreign("shop", data(), false),
+        running(&[]).with_foreign("blog", data(), false),
+        running(&[]).with_foreign("shop", data(), true),
+        running(&[]).with_foreign("shop", Storage::host_path("/run/docker.sock"), false),
+    ] {
+        assert_eq!(silent.destructive(&["db"]), NONE);
+    }
+}
