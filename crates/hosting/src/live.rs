@@ -65,6 +65,8 @@ pub(crate) struct Entry {
     /// Somebody who says to be this host is being looked at.
     pub(crate) deciding: bool,
     pub(crate) ended: Option<Instant>,
+    /// Starts the failover clock of a host whose last connection predates this server or its current machine.
+    awaited_since: Option<Instant>,
     /// The last machine that was refused as a copy of this host.
     pub(crate) refused_clone: Option<(IpAddr, Instant)>,
     pub(crate) known: Known,
@@ -383,10 +385,8 @@ impl LiveHosts {
 
     /// A host was removed: nothing is known of it any more.
     pub(crate) fn forget(&self, id: &HostId, reason: &str) {
-        if let Some(entry) = lock(&self.hosts).remove(id)
-            && let Some(link) = entry.link
-        {
-            let _ = link.errands.try_send(Errand::Removed(reason.to_owned()));
+        if let Some(entry) = lock(&self.hosts).remove(id) {
+            entry.dismiss(reason);
         }
     }
 
@@ -437,6 +437,7 @@ impl Entry {
             link: None,
             deciding: false,
             ended: None,
+            awaited_since: None,
             known: Known::default(),
             features: None,
             refused_clone: None,
@@ -445,6 +446,12 @@ impl Entry {
 
     pub(crate) fn is_newest(&self, number: u64) -> bool {
         self.link.as_ref().is_some_and(|link| link.number == number)
+    }
+
+    fn dismiss(self, reason: &str) {
+        if let Some(link) = self.link {
+            let _ = link.errands.try_send(Errand::Removed(reason.to_owned()));
+        }
     }
 
     fn is_without_engine(&self) -> bool {

@@ -8,8 +8,9 @@ use host_proto::id::HostId;
 use scheduler::failover::{Monitor, Timers};
 use server_base::{clock, lock};
 use store::{Store, StoreError};
+use tokio::time::Instant;
 
-use super::LiveHosts;
+use super::{Entry, LiveHosts};
 
 impl LiveHosts {
     /// Starts the clock of every stored host (OFF-4). A host that has failed over stays so until it connects.
@@ -18,9 +19,18 @@ impl LiveHosts {
         store.failed_over_hosts().await?.into_iter().for_each(|host| monitor.fail_over(host));
         let live = Self { timers, monitor: Mutex::new(monitor), ..Self::default() };
         for host in store.host_marks().await?.iter().filter(|it| it.was_here) {
-            live.with(&host.id, |_| ());
+            live.with(&host.id, |entry| entry.awaited_since = Some(live.started));
         }
         Ok(live)
+    }
+
+    /// Disconnects and forgets a host's previous machine. The host is silent until the new one connects.
+    pub(crate) fn replace_machine(&self, id: &HostId) {
+        self.with(id, |entry| {
+            let old = std::mem::replace(entry, Entry::new(self.now()));
+            entry.awaited_since = old.link.is_some().then(Instant::now).or(old.ended).or(old.awaited_since);
+            old.dismiss("replaced by another machine");
+        });
     }
 
     pub(crate) fn monitor(&self) -> MutexGuard<'_, Monitor> {
@@ -47,21 +57,24 @@ impl LiveHosts {
     /// Advances the monitor and returns its new state.
     pub(crate) fn tick(&self) -> Monitor {
         let (now, wall) = (self.now(), clock::now());
-        let mut silent = BTreeMap::new();
+        let (mut silent, mut responsive) = (BTreeMap::new(), 0);
         let hosts = lock(&self.hosts);
         for (id, entry) in hosts.iter() {
-            let silence = match &entry.link {
+            let silence = match (&entry.link, entry.ended.or(entry.awaited_since)) {
                 // A link that is still open has not timed out, even if the wall clock jumped.
-                Some(link) => wall.since(link.heard.at()).min(self.timers.offline_after * 9 / 10),
-                None => entry.ended.unwrap_or(self.started).elapsed(),
+                (Some(link), _) => wall.since(link.heard.at()).min(self.timers.offline_after * 9 / 10),
+                (None, Some(since)) => since.elapsed(),
+                // The host has never connected, or was removed.
+                (None, None) => continue,
             };
             // A missed ping counts, so that hosts which were cut off together are seen together.
             if entry.link.is_none() || entry.features.is_none() || silence > self.timers.offline_after / 2 {
                 let silence = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
                 silent.insert(id.clone(), Moment(now.0.saturating_sub(silence)));
+            } else {
+                responsive += 1;
             }
         }
-        let responsive = hosts.len() - silent.len();
         drop(hosts);
         let mut monitor = self.monitor();
         monitor.tick(now, &silent, responsive);

@@ -64,7 +64,7 @@ pub(super) async fn join(
                 host.name);
             if !again {
                 // The machine that was this host before has no token any more, and must not hear another word.
-                context.services.live.forget(&host.id, "replaced by another machine");
+                context.services.live.replace_machine(&host.id);
                 context.services.topology.invalidate();
             }
             crate::live::tell_of_silence(
