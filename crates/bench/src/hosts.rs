@@ -18,6 +18,7 @@ use anyhow::{Context, ensure};
 use host_proto::{
     join::{CONNECT_PATH, JOIN_PATH, JoinAnswer},
     limits::METRICS_EVERY,
+    message::Facts,
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -46,7 +47,9 @@ const LOOK: Duration = Duration::from_millis(5);
 /// Connections on which projects are deployed.
 const DEPLOYING: usize = 4;
 /// Each project takes one of the 4,096 subnets of the default network range.
-const MAX_PROJECTS: usize = 1_000;
+const MAX_PROJECTS: i64 = 4_000;
+/// Every simulated mesh host keeps a list of all others.
+const MAX_MESH_HOSTS: usize = 2_000;
 const COMPOSE: &str = "services: {web: {image: 'bench/web:1', environment: {A: b}}}\n";
 
 /// What docs/guide/benchmarks.md gives the reasons for.
@@ -68,9 +71,15 @@ mod most {
 /// What to measure.
 #[derive(Debug, clap::Args)]
 pub(super) struct HostsArgs {
-    /// Number of simulated hosts; up to 1000 of them get one project each
+    /// Number of simulated hosts
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=15_000))]
     hosts: u16,
+    /// Number of projects to deploy, at most one per host
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=MAX_PROJECTS))]
+    projects: u16,
+    /// Make the hosts members of the mesh, as real hosts are (at most 2000 hosts)
+    #[arg(long)]
+    mesh: bool,
     /// Idle duration in seconds
     #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: u32,
@@ -82,14 +91,19 @@ pub(super) struct HostsArgs {
 /// Measures and prints a table. Missed limits are printed, not failed; a host that is sent away fails.
 pub(super) fn run(args: &HostsArgs) -> anyhow::Result<()> {
     let (hosts, seconds) = if args.quick { (20, 2) } else { (args.hosts.into(), args.seconds) };
+    ensure!(
+        !args.mesh || hosts <= MAX_MESH_HOSTS,
+        "--mesh supports at most {MAX_MESH_HOSTS} hosts; lower --hosts"
+    );
     reserve_descriptors(hosts + WARM_UP)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let limits = runtime.block_on(measured(hosts, Duration::from_secs(seconds.into())))?;
-    write!(std::io::stdout(), "{}", limits.table(&format!("{hosts} hosts"), args.quick))?;
+    let limits = runtime.block_on(measured(args, hosts, Duration::from_secs(seconds.into())))?;
+    let title = format!("{hosts} hosts{}", if args.mesh { " in a mesh" } else { "" });
+    write!(std::io::stdout(), "{}", limits.table(&title, args.quick))?;
     Ok(())
 }
 
-async fn measured(hosts: usize, idle: Duration) -> anyhow::Result<Limits> {
+async fn measured(args: &HostsArgs, hosts: usize, idle: Duration) -> anyhow::Result<Limits> {
     let server = Server::muster(&std::env::current_exe()?, true)?;
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let api = Api::log_in(console, password, server.ca.as_deref()).await?;
@@ -100,12 +114,14 @@ async fn measured(hosts: usize, idle: Duration) -> anyhow::Result<Limits> {
         api,
         target,
         seen: Arc::default(),
+        mesh: args.mesh,
     };
     let mut limits = Limits::default();
     bench.warm_up().await?;
     let mut fleet = bench.joins(hosts, &mut limits).await?;
-    bench.deploys(hosts.min(MAX_PROJECTS), &mut limits).await?;
-    bench.pushes(hosts.min(MAX_PROJECTS), &mut limits).await?;
+    let projects = hosts.min(args.projects.into());
+    bench.deploys(projects, &mut limits).await?;
+    bench.pushes(projects, &mut limits).await?;
     bench.idles(hosts, idle, &mut limits).await?;
     match fleet.iter_mut().find_map(JoinSet::try_join_next) {
         Some(ended) => Err(ended?.context("a host did not stay connected")),
@@ -123,6 +139,7 @@ struct Bench {
     api: Api,
     target: Target,
     seen: Arc<Seen>,
+    mesh: bool,
 }
 
 impl Bench {
@@ -139,7 +156,11 @@ impl Bench {
         let tokens = self.tokens("host", hosts).await?;
         self.rest().await?;
         let (resident, cpu, begun) = (self.process.resident()?, self.process.cpu()?, Instant::now());
+        self.seen.peers.store(0, Ordering::Relaxed);
         let fleet = self.join_with(tokens).await?;
+        if self.mesh {
+            wait_for("peers", &self.seen.peers, (hosts * (hosts - 1)) as u64).await?;
+        }
         let took = begun.elapsed();
         self.rest().await?;
         let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64;
@@ -246,6 +267,7 @@ impl Bench {
         let mut workers: JoinSet<anyhow::Result<JoinSet<anyhow::Error>>> = JoinSet::new();
         for _ in 0..JOINING {
             let (queue, target, seen) = (queue.clone(), self.target.clone(), self.seen.clone());
+            let mesh = self.mesh;
             workers.spawn(async move {
                 let mut living = JoinSet::new();
                 loop {
@@ -253,7 +275,8 @@ impl Bench {
                     let Some((index, (name, token))) = next else { return Ok(living) };
                     // Figures come evenly, as those of hosts that were started at any time.
                     let offset = METRICS_EVERY * (index as u32 + 1) / total;
-                    let host = one(&target, &name, &token, seen.clone(), offset).await?;
+                    let facts = machine::facts(&name, mesh.then_some(index as u32));
+                    let host = one(&target, &facts, &token, seen.clone(), offset).await?;
                     living.spawn(host.live());
                 }
             });
@@ -268,16 +291,16 @@ impl Bench {
 
 async fn one(
     target: &Target,
-    name: &str,
+    facts: &Facts,
     token: &str,
     seen: Arc<Seen>,
     offset: Duration,
 ) -> anyhow::Result<SimHost> {
-    let request = serde_json::to_string(&machine::join(name, token))?;
+    let request = serde_json::to_string(&machine::join(facts, token))?;
     let answer = Connection::open(target.clone()).await?.request("POST", JOIN_PATH, &request).await?;
     let joined: JoinAnswer = serde_json::from_slice(&answer)?;
     let target = target.as_host(CONNECT_PATH, joined.host_token.expose());
-    SimHost::connect(&target, machine::hello(name), seen, offset).await
+    SimHost::connect(&target, machine::hello(facts), seen, offset).await
 }
 
 async fn wait_for(what: &str, count: &AtomicU64, goal: u64) -> anyhow::Result<()> {

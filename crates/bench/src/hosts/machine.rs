@@ -1,31 +1,40 @@
 //! What simulated hosts say: who they are when they join and connect, and that every replica runs.
 
+use std::net::Ipv4Addr;
+
 use host_proto::{
     Secret,
     desired::ReplicaSpec,
     join::JoinRequest,
-    message::{AgentBuild, Disk, DockerFacts, Facts, Foreign, Hello, Identity, ProtocolVersion},
+    message::{
+        AgentBuild, Disk, DockerFacts, Facts, Foreign, Hello, Identity, ProtocolVersion, WireGuardFacts,
+    },
     report::{HealthState, ReplicaReport, ReplicaState},
 };
 
 /// A moment, where only its length counts.
 pub(super) const NOW: &str = "2026-01-01T00:00:00Z";
 
-/// The request of the machine of this name.
-pub(super) fn join(name: &str, token: &str) -> JoinRequest {
+/// The start of the range for benchmarks (RFC 2544). The addresses are only reported.
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+
+/// The join request of a machine.
+pub(super) fn join(facts: &Facts, token: &str) -> JoinRequest {
+    let name = &facts.hostname;
     JoinRequest {
         join_token: Secret::new(token),
         machine_id: format!("machine-of-{name}"),
         instance_id: format!("instance-of-{name}"),
         wg_public_key: format!("key-of-{name}"),
         wg_endpoints: Vec::new(),
-        facts: facts(name),
+        facts: facts.clone(),
         requested_name: None,
     }
 }
 
 /// Its first message on a connection; the session fills in what it knows better.
-pub(super) fn hello(name: &str) -> Hello {
+pub(super) fn hello(facts: &Facts) -> Hello {
+    let name = &facts.hostname;
     Hello {
         protocol: ProtocolVersion::CURRENT,
         features: vec!["logs".to_owned()],
@@ -43,7 +52,7 @@ pub(super) fn hello(name: &str) -> Hello {
             session_secret_prev: None,
         },
         time_at: NOW.to_owned(),
-        facts: facts(name),
+        facts: facts.clone(),
         epoch: None,
         generation: 0,
         section_hashes: Default::default(),
@@ -55,8 +64,8 @@ pub(super) fn hello(name: &str) -> Hello {
     }
 }
 
-/// About as much as a small machine has to say.
-fn facts(name: &str) -> Facts {
+/// About as much as a small machine has to say. With `mesh_index`, it supports the mesh and has an address.
+pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
     let disk = |mount: &str| Disk {
         mount: mount.to_owned(),
         total_bytes: 40 << 30,
@@ -85,6 +94,11 @@ fn facts(name: &str) -> Facts {
             ..DockerFacts::default()
         }),
         virtualization: "kvm".to_owned(),
+        wg: mesh_index.map(|_| WireGuardFacts { mode: "kernel".to_owned(), mtu: None }),
+        private_ips: mesh_index
+            .iter()
+            .map(|index| Ipv4Addr::from(FIRST_IP.to_bits() + index).into())
+            .collect(),
         ingress: false,
         wait_for_server: false,
         telemetry: false,

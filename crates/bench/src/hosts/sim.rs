@@ -16,6 +16,7 @@ use host_proto::{
     agent::{Event, Input, Output, Session, Settings},
     desired::Section,
     limits::METRICS_EVERY,
+    mesh::{LinkState, LinkStatus, MeshStatus},
     message::{
         AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, Metrics, NetMetrics, Pong,
         ReplicaMetrics, SectionResult, StateApplied,
@@ -37,6 +38,8 @@ pub(super) struct Seen {
     pub(super) states: AtomicU64,
     /// Replicas that the last states of all hosts list.
     pub(super) replicas: AtomicU64,
+    /// Mesh peers that they list.
+    pub(super) peers: AtomicU64,
 }
 
 /// A host that joined.
@@ -159,6 +162,10 @@ impl SimHost {
         self.seen.states.fetch_add(1, Ordering::Relaxed);
         self.seen.replicas.fetch_add(state.replicas.len() as u64, Ordering::Relaxed);
         self.seen.replicas.fetch_sub(before.len() as u64, Ordering::Relaxed);
+        self.seen.peers.fetch_add(state.peers.len() as u64, Ordering::Relaxed);
+        self.seen
+            .peers
+            .fetch_sub(self.state.as_ref().map_or(0, |it| it.peers.len() as u64), Ordering::Relaxed);
         self.state = Some(state);
         let now = self.now();
         self.session
@@ -193,7 +200,7 @@ impl SimHost {
         };
         Metrics {
             seq: n,
-            mesh: None,
+            mesh: self.state.as_ref().filter(|it| it.mesh.is_some()).map(|it| healthy_mesh(it, n)),
             at: machine::NOW.to_owned(),
             host: HostMetrics {
                 cpu_busy_us: 7_654_321 * n,
@@ -219,6 +226,19 @@ impl SimHost {
             dropped_before: 0,
         }
     }
+}
+
+/// The `n`th report of a host whose tunnels are all up.
+fn healthy_mesh(state: &DesiredState, n: u64) -> MeshStatus {
+    let links = state.peers.iter().map(|peer| LinkStatus {
+        host_id: peer.host_id.clone(),
+        state: LinkState::Up,
+        endpoint: peer.endpoints.first().copied(),
+        rtt_us: Some(420),
+        rx_bytes: 9_876 * n,
+        tx_bytes: 6_789 * n,
+    });
+    MeshStatus { backend: Some("kernel".to_owned()), problems: Vec::new(), links: links.collect() }
 }
 
 /// Each section went well.

@@ -1,4 +1,4 @@
-//! A benchmark that is killed leaves nothing behind.
+//! Benchmarks run to their end, and leave nothing behind when they are killed.
 
 use std::process::Stdio;
 
@@ -37,4 +37,18 @@ fn is_server(pid: u32) -> bool {
 /// One that has ended and that nobody has waited for does not live any more.
 fn lives(pid: u32) -> bool {
     stat(pid).is_some_and(|(state, _)| state != "Z")
+}
+
+mod full {
+    use super::Place;
+
+    /// The benchmark fails unless each host has received all others as peers.
+    #[test]
+    fn the_host_benchmark_forms_a_mesh() {
+        let args = ["bench", "hosts", "--mesh", "--hosts", "3", "--projects", "2", "--seconds", "1"];
+        let output = Place::new().command(&args).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let table = String::from_utf8_lossy(&output.stdout);
+        assert!(table.contains("3 hosts in a mesh") && table.contains("for 2 deployments"), "{table}");
+    }
 }
