@@ -25,10 +25,13 @@ const STEPS: usize = 16;
 const RETRY: Duration = Duration::from_secs(2);
 /// A deployment that is under way is looked at so often at least.
 const UNDER_WAY: Duration = Duration::from_secs(5);
+/// The pause between two rebuilds of the topology, per connected host.
+const REBUILD_PAUSE: Duration = Duration::from_micros(200);
 
 /// Works until the server stops.
 pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping: watch::Receiver<bool>) {
     let mut alarms: BTreeMap<ProjectId, Instant> = BTreeMap::new();
+    let mut rebuild_at = Instant::now();
     loop {
         let next = alarms.values().min().copied();
         let alarm = async {
@@ -37,6 +40,10 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
                 None => std::future::pending().await,
             }
         };
+        let invalidated = async {
+            tokio::time::sleep_until(rebuild_at).await;
+            services.topology.invalidated.notified().await;
+        };
         let mut due: BTreeSet<ProjectId> = BTreeSet::new();
         tokio::select! {
             project = dirty.recv() => match project {
@@ -44,11 +51,14 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
                 None => return,
             },
             () = alarm => {}
-            () = services.topology.invalidated.notified() => {
+            () = invalidated => {
                 if let Err(error) = services.refresh_topology(None).await {
                     tracing::error!("cannot update the mesh: {error}");
                     tokio::time::sleep(RETRY).await;
                 }
+                // A rebuild reads every host, and every join asks for one. Project steps do not wait for this pause.
+                let hosts = u32::try_from(services.live.connected().len()).unwrap_or(u32::MAX);
+                rebuild_at = Instant::now() + REBUILD_PAUSE * hosts;
             }
             () = stopped(&mut stopping) => return,
         }
