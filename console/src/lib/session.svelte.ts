@@ -17,7 +17,10 @@ class SessionState {
   note = $state('');
 
   constructor() {
-    api.onSignedOut = () => this.#out(this.phase === 'in' ? 'Your session has ended. Sign in again to continue.' : '');
+    // Requests that were in flight also fail with 401, and must not replace the reason that is shown.
+    api.onSignedOut = () => {
+      if (this.phase === 'in') this.#out('Your session has ended. Sign in again to continue.');
+    };
   }
 
   /** Why somebody with this role may not do what needs another one; null when they may. */
