@@ -77,6 +77,6 @@ services:
 """
 
 
-def kept(version="v1", project="kept", port=ADMIN_PORT, extra=""):
+def kept(version="v1", project="kept", port=ADMIN_PORT):
     """The page with a volume: the old replica stops before the new one starts."""
-    return page(version, project, port, extra='    volumes: ["data:/data"]\n' + extra) + "volumes:\n  data: {}\n"
+    return page(version, project, port, extra='    volumes: ["data:/data"]\n') + "volumes:\n  data: {}\n"

@@ -8,7 +8,6 @@ import projects
 from grounds import OneHost
 from muster import binary
 from test_one_host import NEEDS
-from test_one_host_deploys import SOON
 from world import ROOT, Failed, check, equal, starts_first, wait_for
 
 PORT = projects.ADMIN_PORT
@@ -37,7 +36,7 @@ class Machine:
         planes.join_with(self.host, command)
 
     def file(self, version):
-        return projects.page(version, replicas=2, extra=SOON if version == "none" else "")
+        return projects.page(version, replicas=2)
 
     def visit(self, path):
         """Until each of the replicas was asked; they take turns."""

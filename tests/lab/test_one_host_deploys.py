@@ -13,8 +13,6 @@ from test_one_host import NEEDS
 from world import check, equal, full_only, wait_for
 
 PORT = projects.ADMIN_PORT
-# The least time that a new container has to get well, so that a test of one that never does is short.
-SOON = "    x-muster: {deadline: 8s}\n"
 
 
 def unready():
@@ -72,7 +70,7 @@ def test_r68_an_update_has_no_gap_and_leaves_nothing_of_the_old_release(world, e
 @on_each_engine
 def test_state_10_a_missing_image_is_refused_and_the_old_release_serves(world, engine):
     ground, poller = serving(world, engine)
-    refused(ground, poller, projects.page("none", extra=SOON), "lab/web:none")
+    refused(ground, poller, projects.page("none"), "lab/web:none")
 
 
 @on_each_engine
@@ -82,7 +80,7 @@ def test_state_10_a_missing_image_stops_nothing_of_a_service_with_a_volume_eithe
     ground.plane.deployed("page", projects.kept(project="page"))
     wait_for("the page", lambda: ground.page(PORT) == "v1", 20)
     poller = ground.poll(PORT)
-    refused(ground, poller, projects.kept("none", project="page", extra=SOON), "lab/web:none")
+    refused(ground, poller, projects.kept("none", project="page"), "lab/web:none")
 
 
 def test_a_service_with_a_volume_has_its_next_container_made_before_the_old_one_stops(world):
@@ -107,19 +105,19 @@ def test_a_service_with_a_volume_has_its_next_container_made_before_the_old_one_
 @on_each_engine
 def test_r68_a_release_that_never_gets_healthy_is_taken_back(world, engine):
     ground, poller = serving(world, engine)
-    refused(ground, poller, projects.page("sick", extra=SOON), "unhealthy", "not become healthy", "not ready")
+    refused(ground, poller, projects.page("sick"), "unhealthy", "not become healthy", "not ready")
 
 
 def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
     ground, poller = serving(world)
-    refused(ground, poller, projects.page("exits", extra=SOON), "cannot open the database")
+    refused(ground, poller, projects.page("exits"), "cannot open the database")
 
 
 def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):
     ground, poller = serving(world)
     world.start("squatter", ground.host.command("busybox", "httpd", "-f", "-p", "8090", "-h", "/etc/docker"))
     wait_for("the squatter", lambda: ground.host.run("curl", "-s", "http://127.0.0.1:8090/", check=False)[0] == 0)
-    refused(ground, poller, projects.page("v2", port=8090, extra=SOON), "8090")
+    refused(ground, poller, projects.page("v2", port=8090), "8090")
 
 
 @full_only
@@ -148,7 +146,7 @@ def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it
     wait_for("the page", lambda: ground.page(PORT) == "v1", 20)
     poller = ground.poll(PORT)
     # What goes back has closed nothing.
-    code, said = ground.plane.deploy("page", projects.page("absent", port=f"127.0.0.1:{PORT}", extra=SOON))
+    code, said = ground.plane.deploy("page", projects.page("absent", port=f"127.0.0.1:{PORT}"))
     check(code != 0, f"the deploy ended with {code}: {said}")
     code, said = ground.plane.deploy("page", projects.page(port=f"192.0.2.77:{PORT}"))
     check(code != 0 and f"port 192.0.2.77:{PORT}/tcp on {ground.host.name}: the address is not assigned to this host" in said, f"the deploy ended with {code}: {said}")
