@@ -35,7 +35,7 @@ impl Services {
         let files = self.contents(id, &projects).await?;
         let mut registries = self.credentials(registries);
         if !registries.is_empty() {
-            let grants = self.store.registry_grants().await?;
+            let grants = self.store.registry_grants_for(id.clone()).await?;
             registries.retain(|auth| {
                 let mut granted =
                     projects.iter().filter(|it| grants.allows(&auth.registry, id, &it.project.name));

@@ -30,7 +30,16 @@ impl RegistryGrants {
 impl Store {
     /// The grants of all credentials.
     pub async fn registry_grants(&self) -> Result<RegistryGrants, StoreError> {
-        self.read_snapshot(|reader| {
+        self.read_registry_grants(None).await
+    }
+
+    /// The same for decisions about one host, without reading the others.
+    pub async fn registry_grants_for(&self, host: HostId) -> Result<RegistryGrants, StoreError> {
+        self.read_registry_grants(Some(host)).await
+    }
+
+    async fn read_registry_grants(&self, host: Option<HostId>) -> Result<RegistryGrants, StoreError> {
+        self.read_snapshot(move |reader| {
             let mut all = RegistryGrants::default();
             let sql = "SELECT c.registry, g.kind, g.subject FROM registry_credential c
                        LEFT JOIN registry_grant g ON g.registry = c.registry";
@@ -41,10 +50,16 @@ impl Store {
                 subjects.extend(row.get::<_, Option<String>>(2)?);
                 Ok(())
             })?;
-            let mut hosts = reader.conn.prepare_cached("SELECT host_id FROM admin_host")?;
-            all.admin_hosts.extend(json::rows(&mut hosts, [], |row: &Row<'_>| {
-                json::parsed::<HostId>(row, 0, "host id")
-            })?);
+            let id = |row: &Row<'_>| json::parsed::<HostId>(row, 0, "host id");
+            all.admin_hosts.extend(match &host {
+                Some(host) => {
+                    let sql = "SELECT host_id FROM admin_host WHERE host_id = ?1";
+                    json::rows(&mut reader.conn.prepare_cached(sql)?, [host.as_str()], id)?
+                }
+                None => {
+                    json::rows(&mut reader.conn.prepare_cached("SELECT host_id FROM admin_host")?, [], id)?
+                }
+            });
             Ok(all)
         })
         .await

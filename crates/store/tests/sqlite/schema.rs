@@ -109,10 +109,15 @@ async fn hosts_from_before_schema_21_keep_their_registry_credentials() {
         ))
         .unwrap();
         drop(conn);
-        let all = open(directory.path()).registry_grants().await.unwrap();
+        let store = open(directory.path());
+        let all = store.registry_grants().await.unwrap();
         let allows = |host: &str| all.allows("r.example", &host.parse().unwrap(), "shop");
         assert!(allows("hst_01JZZZZZZZZZZZZZZZZZZZZZZ1") && !allows("hst_2"), "{creator}");
         assert_eq!(all.grants["r.example"].hosts.len(), hosts, "only an operator's host is granted by name");
+        for host in ["hst_01JZZZZZZZZZZZZZZZZZZZZZZ1", "hst_2"] {
+            let own = store.registry_grants_for(host.parse().unwrap()).await.unwrap();
+            assert_eq!(own.allows("r.example", &host.parse().unwrap(), "shop"), allows(host), "{creator}");
+        }
     }
 }
 
