@@ -13,6 +13,8 @@ from world import ROOT, Failed, check, equal, starts_first, wait_for
 PORT = projects.ADMIN_PORT
 # For each errand, and for each state that the browser waits for: it starts and draws on a machine that is busy with others.
 SECONDS = 60
+# Long enough for the first pull to fail on a busy host. Its retries alone would take most of the browser's wait.
+PULL_DEADLINE = "    x-muster: {deadline: 25s}\n"
 
 
 def unready():
@@ -36,7 +38,7 @@ class Machine:
         planes.join_with(self.host, command)
 
     def file(self, version):
-        return projects.page(version, replicas=2)
+        return projects.page(version, replicas=2, extra=PULL_DEADLINE if version == "none" else "")
 
     def visit(self, path):
         """Until each of the replicas was asked; they take turns."""
