@@ -72,6 +72,7 @@ pub(crate) async fn serve(
         epoch_due: false,
         asked: Vec::new(),
         retry: None,
+        needs_resync: false,
         offered: None,
     };
     connection.run(stopping).await;
@@ -116,6 +117,8 @@ struct Connection {
     epoch_due: bool,
     /// When the state is worked out again after a failure.
     retry: Option<Instant>,
+    /// A state report could not be stored. Hosts report only changes, so it will not arrive again by itself.
+    needs_resync: bool,
     /// The token that is on its way to the host.
     offered: Option<TokenHash>,
 }
@@ -168,15 +171,15 @@ impl Connection {
                     if self.retry.is_some_and(|at| at <= Instant::now()) {
                         self.retry = None;
                         self.session.handle(now, Input::Changed);
+                        if self.needs_resync {
+                            Box::pin(self.resync()).await;
+                        }
                     }
                     self.session.handle(now, Input::Timer);
                 }
                 Event::Stop => {
                     told = true;
-                    let spread = u64::try_from(SPREAD.as_millis()).unwrap_or(0);
-                    let after = Duration::from_millis(server_base::random::number(spread));
-                    let reason = "the server stops".to_owned();
-                    self.session.handle(now, Input::Goodbye { reason, reconnect_after: after });
+                    self.goodbye("the server stops", SPREAD);
                 }
             }
         }
@@ -323,6 +326,7 @@ impl Connection {
         if services.live.of_newest(&self.id, self.number, |_| ()).is_none() {
             return;
         }
+        let is_state = matches!(frame.body, ToServer::StateApplied(_) | ToServer::ReplicaStatus(_));
         let heard = match frame.body {
             ToServer::StateApplied(applied) => services.heard_applied(&self.id, &applied).await,
             ToServer::ReplicaStatus(status) => services.heard_replicas(&self.id, &status.replicas).await,
@@ -365,6 +369,21 @@ impl Connection {
         };
         if let Err(error) = heard {
             self.failed(&error);
+            if is_state {
+                self.needs_resync = true;
+                self.retry = self.retry.or(Some(Instant::now() + RETRY));
+            }
+        }
+    }
+
+    /// Makes the host reconnect, so that its hello reports everything. Admission needs a writable database, so the
+    /// connection stays open until a write succeeds.
+    async fn resync(&mut self) {
+        let seen = vec![(self.id.clone(), self.heard.at())];
+        if self.services.store.hosts_seen(seen).await.is_ok() {
+            self.goodbye("the server could not store a report", RETRY);
+        } else {
+            self.retry = Some(Instant::now() + RETRY);
         }
     }
 
@@ -401,6 +420,14 @@ impl Connection {
     fn refuse(&mut self, code: CloseCode, error: ErrorMessage) {
         let now = self.now();
         self.session.handle(now, Input::Refuse { code, error });
+    }
+
+    /// Closes the connection, and asks the host to reconnect at a random time within `spread`.
+    fn goodbye(&mut self, reason: &str, spread: Duration) {
+        let spread = u64::try_from(spread.as_millis()).unwrap_or(0);
+        let reconnect_after = Duration::from_millis(server_base::random::number(spread));
+        let now = self.now();
+        self.session.handle(now, Input::Goodbye { reason: reason.to_owned(), reconnect_after });
     }
 
     fn busy(&mut self, text: &str) {

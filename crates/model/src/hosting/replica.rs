@@ -30,7 +30,7 @@ pub struct Replica {
     pub created_at: UnixMillis,
     /// What its host said last.
     pub report: Option<ReplicaReport>,
-    /// Since when the report is what it is, as far as state and health go.
+    /// When any field of the report last changed, or its host last connected.
     pub reported_since: Option<UnixMillis>,
 }
 
