@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import random
+import re
 import signal
 import socket
 import ssl
@@ -16,7 +17,7 @@ import high_availability
 import peers
 from high_availability import CLUSTER, Deployment
 from muster import binary
-from simulated import Agent, WebSocketAgent
+from simulated import CAPABILITIES, Agent, WebSocketAgent, field
 from test_rollouts import Fleet, Operator
 from world import check, equal, starts_first, stays, wait_for
 
@@ -244,6 +245,48 @@ def test_cluster_commands_packages_and_events_work_through_any_server(world):
         equal(poller.poll(server), 200, f"a poll of {server.label}")
     wait_for("the poller's offer", lambda: poller.poll(front) == 200 and poller.offers)
     equal((poller.full_state_requests, len(poller.offers)), (0, 1), "requests for the full state, and offers")
+
+
+class PackageAgent(Agent):
+    """`download` is the path and the Authorization header of the package that it was offered."""
+
+    download = None
+
+    def next_message(self):
+        accepts_and_reports_packages = 0x8 | 0x10
+        return super().next_message() + field(4, CAPABILITIES | accepts_and_reports_packages) + field(8, b"")
+
+    def receive(self, data):
+        super().receive(data)
+        if found := re.search(rb"(/v1/opamp/packages/[0-9a-f]{64}).*(Bearer [0-9a-f]+)", data, re.S):
+            self.download = found[1].decode(), found[2].decode()
+
+
+@starts_first
+def test_cluster_download_waits_for_an_assignment_that_its_server_has_not_loaded(world):
+    cluster = Deployment(world)
+    front, server = cluster.front, cluster.servers[1]
+    (world.folder / "tool").write_bytes(b"content")
+    Operator(world, front).cli("packages upload tool 1.0 tool")
+    assignment = {"config": "package/tool", "selector": "", "batch_percent": 100}
+    first = front.api("POST", "/api/v1/assignments", assignment)["id"]
+    agent = PackageAgent("poller", front.enrolment)
+    path, credential = wait_for("a package offer", lambda: agent.poll(front) == 200 and agent.download)
+
+    def request(authorization):
+        link = http.client.HTTPSConnection(server.opamp.netloc, timeout=60, context=ssl.create_default_context(cafile=server.ca))
+        world.later(link.close)
+        link.request("GET", path, headers={"authorization": authorization})
+        return link
+
+    # The credential outlives the assignment, so the download can be made to arrive first.
+    front.api("DELETE", f"/api/v1/assignments/{first}")
+    wait_for("the unassigned version to be refused", lambda: request(credential).getresponse().status == 401)
+    early, forged = request(credential), request("Bearer 00")
+    equal(forged.getresponse().status, 401, "a wrong credential")
+    front.api("POST", "/api/v1/assignments", assignment)
+    response = early.getresponse()
+    equal((response.status, response.read()), (200, b"content"), "the download")
 
 
 def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradually(world):

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use model::{RevisionId, Selector};
+use model::{RevisionId, Selector, TokenHash};
 use opamp_proto::server::PackagesOffer;
 use opamp_proto::wire;
 use server_base::secrets::Sealer;
@@ -32,13 +32,24 @@ pub(crate) fn platform(os: &str, arch: &str) -> String {
         .join("/")
 }
 
+/// The Authorization header for downloading the build with this package hash.
+fn authorization(sealer: &Sealer, hash: &[u8; 32]) -> String {
+    format!("Bearer {}", hex::encode(sealer.fingerprint("package-download", hash)))
+}
+
+/// Whether any server of the cluster could have issued this header for the package hash.
+pub(crate) fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str) -> bool {
+    // Comparing hashes reveals nothing about the credential through timing.
+    TokenHash::of(presented) == TokenHash::of(&authorization(&plan.secrets.sealer, hash))
+}
+
 /// One version of a package for one platform.
 pub(crate) struct Build {
     pub(crate) row: PackageRow,
     /// The package hash that agents report.
     pub(super) hash: [u8; 32],
     /// The Authorization header for downloading this file and no other.
-    pub(crate) authorization: String,
+    authorization: String,
 }
 
 impl std::fmt::Debug for Build {
@@ -52,8 +63,7 @@ impl Build {
         let mut build = Self { row, hash: [0; 32], authorization: String::new() };
         let hash = PackagesOffer::package_hash(&build.row.file.name, &build.available("", false));
         build.hash.copy_from_slice(&hash);
-        build.authorization =
-            format!("Bearer {}", hex::encode(sealer.fingerprint("package-download", &hash)));
+        build.authorization = authorization(sealer, &build.hash);
         build
     }
 

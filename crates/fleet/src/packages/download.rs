@@ -3,37 +3,60 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header, request::Parts};
 use http_body_util::BodyExt;
-use model::TokenHash;
 use opamp_server::Server;
 use server_base::blobs::{download, files::FileBlobs};
+use tokio::time::Instant;
 
 use crate::OPAMP_PATH;
-use crate::configs::catalogue::DOWNLOADS;
+use crate::configs::catalogue::{DOWNLOADS, is_authentic};
 use crate::configs::{Configs, Plan};
 use crate::opamp::Endpoint;
 
+/// How long a download waits for this server to load an assignment that another server has already offered.
+const PLAN_LAG: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(50);
+
 /// Serves downloads on the server's listeners.
 pub(crate) fn mount(server: &Server<Endpoint>, configs: Arc<Configs>, blobs: FileBlobs) {
+    let lag = if server.handler().peers.cluster.is_shared() { PLAN_LAG } else { Duration::ZERO };
     server.set_fallback(format!("{OPAMP_PATH}{DOWNLOADS}"), move |request| {
-        let (sha256, blobs) = (authorise(&configs.plan(), &request), blobs.clone());
+        let (configs, blobs) = (configs.clone(), blobs.clone());
+        let hash = authenticate(&configs.plan(), &request);
         async move {
+            let sha256 = match hash {
+                Some(hash) => wait_for(lag, || assigned_blob(&configs.plan(), &hash)).await,
+                None => None,
+            };
             respond(&blobs, sha256, request).await.map(|body| body.map_err(io::Error::other).boxed_unsync())
         }
     });
 }
 
-/// The blob that the request may download.
-fn authorise(plan: &Plan, request: &Parts) -> Option<String> {
-    let hash = hex::decode(request.uri.path().rsplit('/').next()?).ok()?;
-    let build = plan.catalogue.by_hash(&hash.try_into().ok()?)?;
+/// The requested package hash, if the request has its credential.
+fn authenticate(plan: &Plan, request: &Parts) -> Option<[u8; 32]> {
+    let hash = hex::decode(request.uri.path().rsplit('/').next()?).ok()?.try_into().ok()?;
     let presented = request.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    // Comparing hashes reveals nothing about the credential through timing.
-    let matches = TokenHash::of(presented) == TokenHash::of(&build.authorization);
-    (matches && plan.revision(build.row.revision).is_some()).then(|| build.row.file.sha256.clone())
+    is_authentic(plan, &hash, presented).then_some(hash)
+}
+
+fn assigned_blob(plan: &Plan, hash: &[u8; 32]) -> Option<String> {
+    let build = plan.catalogue.by_hash(hash)?;
+    plan.revision(build.row.revision).map(|_| build.row.file.sha256.clone())
+}
+
+async fn wait_for<T>(limit: Duration, find: impl Fn() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match find() {
+            None if Instant::now() < deadline => tokio::time::sleep(POLL).await,
+            found => return found,
+        }
+    }
 }
 
 async fn respond(blobs: &FileBlobs, sha256: Option<String>, request: Parts) -> Response {
