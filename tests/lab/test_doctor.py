@@ -18,6 +18,7 @@ def test_joining_with_busybox_names_what_will_not_work_and_a_deployment_shows_do
     ground = OneHost(world, engine, joined=False)
     host, plane = ground.host, ground.plane
     host.run("ln", "-s", "/bin/busybox", "/usr/local/bin/sha256sum")
+    host.run("ln", "-s", "/bin/false", "/usr/local/bin/openssl")
     host.run("sh", "-c", "ip link add vpc0 type bridge && ip address add 10.212.0.7/32 dev vpc0")
     listener = sockets.listen(host.netns, 443)
     said = join(plane, host)

@@ -18,6 +18,12 @@ hash_of() {
   esac
 }
 
+# OpenSSL uses the processor's SHA instructions, which many builds of sha256sum do not.
+is_agent() {
+  sum=$(openssl sha256 -r 2>/dev/null < "$1") || sum=$(sha256sum < "$1")
+  [ "${sum%% *}" = "$hash" ]
+}
+
 arch=$(uname -m)
 case $arch in
   amd64) arch=x86_64 ;;
@@ -41,12 +47,12 @@ if [ -n "$authority" ]; then
   printf '%s\n' "$authority" > "$ca"
   fetch="$fetch --cacert $ca"
 fi
-if [ -x "$into/muster" ] && echo "$hash  $into/muster" | sha256sum -c >/dev/null 2>&1; then
+if [ -x "$into/muster" ] && is_agent "$into/muster"; then
   echo "muster-join: the agent is already installed"
 else
   echo "muster-join: downloading the agent for $arch"
   $fetch "$url/api/agent/v1/binary/$arch" -o "$new"
-  echo "$hash  $new" | sha256sum -c >/dev/null || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
+  is_agent "$new" || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
   chmod 755 "$new"
   case $("$new" --version </dev/null) in
     'muster '*) ;;
