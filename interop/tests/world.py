@@ -51,7 +51,8 @@ def equal(got, want, what):
 
 def wait_for(what, probe, seconds=60.0, pause=0.05):
     """Calls `probe` until it returns something true, and returns that. A Failed within it only means: not yet."""
-    deadline = time.monotonic() + seconds
+    started = time.monotonic()
+    deadline = started + seconds
     last = None
     while True:
         try:
@@ -63,7 +64,8 @@ def wait_for(what, probe, seconds=60.0, pause=0.05):
             raise Failed(f"ended while waiting for: {what}")
         if time.monotonic() > deadline:
             raise Failed(f"after {seconds:.0f} s still waiting for: {what}" + (f" ({last})" if last else ""))
-        time.sleep(pause)
+        # Probes cost CPU time, so a long wait polls up to five times more slowly.
+        time.sleep(max(pause, min((time.monotonic() - started) / 8, 5 * pause, 0.25)))
 
 
 def stays(what, probe, seconds):

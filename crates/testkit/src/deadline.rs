@@ -4,11 +4,15 @@
 use std::future::Future;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// How long any step may take, even on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Polling slows down to this, because each API request costs a debug build milliseconds of CPU time.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Waits for a step.
 ///
@@ -44,12 +48,18 @@ pub async fn found<T>(what: &str, look: impl AsyncFnMut() -> Option<T>) -> T {
 
 /// Looks until there is something to be found; without an end, so put it into [`within`].
 pub async fn look_for<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    let started = Instant::now();
     loop {
         if let Some(found) = look().await {
             return found;
         }
-        tokio::time::sleep(PAUSE).await;
+        pause(started).await;
     }
+}
+
+/// Sleeps between two polls of a wait that began at `started`.
+pub(crate) async fn pause(started: Instant) {
+    tokio::time::sleep((started.elapsed() / 8).clamp(PAUSE, MAX_PAUSE)).await;
 }
 
 /// Waits for a step that may take longer than others.

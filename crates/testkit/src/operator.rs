@@ -1,7 +1,6 @@
 //! An operator who speaks JSON to the API, over a connection for each call.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -64,7 +63,7 @@ impl Operator {
 
     /// Reads until it is as it must be.
     pub async fn when(&self, what: &str, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        let mut last = Value::Null;
+        let (mut last, started) = (Value::Null, tokio::time::Instant::now());
         let holds = async {
             loop {
                 let (status, json) = self.call("GET", path, Value::Null).await;
@@ -72,7 +71,7 @@ impl Operator {
                     return json;
                 }
                 last = json;
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                crate::deadline::pause(started).await;
             }
         };
         match tokio::time::timeout(DEADLINE, holds).await {
