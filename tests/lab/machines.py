@@ -32,6 +32,8 @@ Wants=network-online.target
 [Service]
 Type=notify
 ExecStart={program} --userland-proxy-path {proxy}
+# Fewer collections in the many short-lived processes that the engine starts.
+Environment=GOGC=400
 KillMode=process
 Delegate=yes
 StandardOutput=append:{log}

@@ -2,8 +2,10 @@
 written here. It runs on the wire but on no host, at 198.18.0.254.
 """
 
+import functools
 import hashlib
 import json
+import pathlib
 import shutil
 import subprocess
 
@@ -25,6 +27,12 @@ def lacks(*commands):
         if subprocess.run([binary(), *command.split(), "--help"], capture_output=True).returncode != 0:
             return command
     return None
+
+
+@functools.cache
+def public_key_pin(certificate: bytes) -> str:
+    key = subprocess.check_output(["openssl", "x509", "-pubkey", "-noout"], input=certificate)
+    return hashlib.sha256(subprocess.check_output(["openssl", "pkey", "-pubin", "-outform", "der"], input=key)).hexdigest()
 
 
 class Plane(Muster):
@@ -83,9 +91,7 @@ class Plane(Muster):
 
     def pin(self):
         """SHA-256 of the public key of its authority."""
-        key = subprocess.run(["openssl", "x509", "-in", self.ca, "-pubkey", "-noout"], check=True, capture_output=True).stdout
-        der = subprocess.run(["openssl", "pkey", "-pubin", "-outform", "der"], input=key, check=True, capture_output=True).stdout
-        return hashlib.sha256(der).hexdigest()
+        return public_key_pin(pathlib.Path(self.ca).read_bytes())
 
     def tool(self, *argv, text=None, seconds=120):
         """Runs `muster` as an operator: (exit code, output, what it said on standard error)."""
@@ -172,7 +178,9 @@ def join_with(host, command):
 
 
 def join(plane, host):
-    """Makes the machine a host of the plane's by what an operator would paste."""
+    """Joins the machine with the command that an operator would paste. A debug build needs seconds to serve its own binary,
+    so the machine gets a copy first. Tests of the download call `join_with`."""
+    host.run("sh", "-c", '[ -e "$2" ] || cp "$1" "$2"', "sh", binary(), "/usr/local/bin/muster")
     said = join_with(host, plane.join_command(host.name))
     plane.until_host(host.name, "online")
     return said
