@@ -8,6 +8,10 @@ MAKEFLAGS += --no-builtin-rules
 
 # Tools that bootstrap had to fetch because the system has none.
 export PATH := $(CURDIR)/interop/.cache/tools/bin:$(PATH)
+# rustc's allocator is jemalloc. Huge pages save it page faults and TLB misses.
+ifeq ($(shell uname -s),Linux)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 # Seconds that `make fuzz` spends on each target.
@@ -32,6 +36,14 @@ check: ## Run the linters and unit tests; use this after each change
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@tools/test $(LINTS) lib
 
+# Incremental state, debug information and symbols slow down a full build, and every lab host copies the binary.
+test: export CARGO_INCREMENTAL ?= 0
+test: export CARGO_PROFILE_DEV_DEBUG ?= false
+test: export CARGO_PROFILE_DEV_STRIP ?= symbols
+# Each further codegen unit repeats work, which only pays off with spare cores.
+test: export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
+# Thousands of short processes seed from the kernel instead of measuring CPU jitter for about 50 ms each.
+test: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
 test: ## Run everything that CI runs
 	@tools/bootstrap test
 	@tools/test
@@ -57,7 +69,7 @@ lint: ## Run the format checks, linters, dependency licence and source checks, a
 
 console: ## Lint, type-check, test and build the console
 	@tools/bootstrap run
-	@tools/test console
+	@tools/test console_lints console
 
 pictures: ## Screenshot every page (three widths, two themes) into var/pictures, and update those in the guide
 	@tools/bootstrap pictures
