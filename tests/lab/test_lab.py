@@ -80,7 +80,8 @@ def test_lab_hosts_are_apart_from_each_other_and_from_the_machine(world, engine)
 def traces(name):
     """Where a lab could leave something of itself on the machine."""
     mounts = [line for line in pathlib.Path("/proc/self/mounts").read_text().splitlines() if f"muster-{name}" in line]
-    groups = [str(path) for path in pathlib.Path("/sys/fs/cgroup").glob(f"**/muster-{name}")]
+    # Unlike Path.glob, os.walk skips the cgroups that concurrent tests remove meanwhile.
+    groups = [path for path, _, _ in os.walk("/sys/fs/cgroup") if path.endswith(f"/muster-{name}")]
     folders = [path for path in (f"/tmp/muster-{name}", f"/run/netns/muster-{name}-wire") if os.path.exists(path)]
     marked = [pid for pid in os.listdir("/proc") if pid.isdigit() and (mark_of(pid) or "").startswith(f"{name}/")]
     return mounts + groups + folders + marked
