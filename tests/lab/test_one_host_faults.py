@@ -295,11 +295,13 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     old = plane.backup("old")
     plane.deployed("kept", projects.kept("v2"))
     plane.deployed("new", projects.page(project="new", port=NEW, extra=ASKER))
-    found = lambda: ground.inside("new", "asker", "timeout", "3", "wget", "-q", "-O", "-", "http://web/", check_code=False)[1].strip()
+    fetch = lambda at: ground.inside("new", "asker", "timeout", "3", "wget", "-q", "-O", "-", f"http://{at}/", check_code=False)[1].strip()
+    found = lambda: fetch("web")
     pages = lambda: (ground.page(PAGE), ground.page(NEW))
     wait_for("both pages, and the name", lambda: pages() == ("v2", "v1") and found() == "v1", 30)
     started = {**ground.starts("kept"), **ground.starts("new")}
     pollers = [ground.poll(PAGE), ground.poll(NEW)]
+    stable = ground.inside("new", "asker", "nslookup", "-type=a", "web.").split()[-1]
 
     plane.stop()
     plane.restore(old)
@@ -307,6 +309,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     stays("all runs on, and nothing else", lambda: {**ground.starts("kept"), **ground.starts("new")} == started and found() == "v1", 10)
     told = lambda: [text for text in plane.host(ground.host.name)["problems"] if "volume `muster-kept-data-" in text and "--adopting=false" in text]
     wait_for("the host to say why the old release waits", told, 30)
+    equal(fetch(stable), "v1", "the page at the address that was resolved before the restore")
     check(any("3 unknown containers" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
     # The address block of what it does not know is not given to something else.
     plane.deployed("later", projects.page("v2", "later", LATER))

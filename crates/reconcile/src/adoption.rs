@@ -8,11 +8,12 @@
 mod ingress;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use host_proto::DesiredState;
 use host_proto::desired::{
-    DesiredRun, DnsRecord, FirewallRule, Kind, Mount, MountSource, ReplicaSpec, Route, VolumeState, Where,
+    DesiredRun, DnsRecord, FirewallRule, Kind, Mount, MountSource, ReplicaSpec, Route, ServiceAddress,
+    VolumeState, Where,
 };
 use host_proto::id::{NetworkId, ReplicaId};
 use host_proto::message::{TakenBlock, Taker};
@@ -94,22 +95,22 @@ pub fn with_unclaimed(
         }
     }
     state.dns.records.retain(|record| !record.values.is_empty());
-    keep_service_addresses(&mut state, unclaimed);
+    keep_service_addresses(&mut state, rest.dns.service_addresses);
     Adopted { state, unclaimed: ids }
 }
 
 /// A stable address of both states leads to the replicas of both, as far as names do.
-fn keep_service_addresses(state: &mut DesiredState, unclaimed: &DesiredState) {
+fn keep_service_addresses(state: &mut DesiredState, unclaimed: Vec<ServiceAddress>) {
     let named: BTreeSet<_> = state.dns.records.iter().flat_map(|it| &it.values).map(|it| it.ip).collect();
     let all = &mut state.dns.service_addresses;
-    for other in &unclaimed.dns.service_addresses {
+    for other in unclaimed {
         match all.iter_mut().find(|it| it.ip == other.ip) {
             Some(same) if same.service_id == other.service_id => {
-                beside(&mut same.backends, other.backends.clone(), |a, b| a == b);
-                beside(&mut same.replicas, other.replicas.clone(), |a, b| a == b);
+                beside(&mut same.backends, other.backends, |a, b| a == b);
+                beside(&mut same.replicas, other.replicas, |a, b| a == b);
             }
-            None if other.backends.iter().any(|ip| named.contains(&(*ip).into())) => all.push(other.clone()),
-            _ => {}
+            Some(_) => {}
+            None => all.push(other),
         }
     }
     all.iter_mut().for_each(|it| it.backends.retain(|ip| named.contains(&(*ip).into())));
@@ -175,6 +176,14 @@ fn standing_on(all: &DesiredState, replicas: Vec<ReplicaSpec>) -> DesiredState {
     }
     part.dns.records.clone_from(&all.dns.records);
     keep_names(&mut part.dns.records, |network, ip| owns(&replicas, network, ip));
+    for mut address in all.dns.service_addresses.iter().cloned() {
+        let is_kept = |ip: &Ipv4Addr| owns(&replicas, &address.network_id, (*ip).into());
+        address.replicas.retain(is_kept);
+        address.backends.retain(is_kept);
+        if !address.backends.is_empty() {
+            part.dns.service_addresses.push(address);
+        }
+    }
     let pulled = |it: &&host_proto::desired::RegistryAuth| {
         replicas.iter().any(|spec| it.is_for(spec.image.registry()))
     };

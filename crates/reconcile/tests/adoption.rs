@@ -146,6 +146,32 @@ fn state_7_what_a_restored_server_does_not_name_is_reached_and_has_its_volume_to
 }
 
 #[test]
+fn state_7_stable_addresses_lead_to_unknown_replicas_while_their_containers_exist() {
+    let with_stable_addresses = |mut state: DesiredState| {
+        for spec in &state.replicas {
+            let (at, ip) =
+                (&spec.networks[0], if spec.service == "kept" { "10.208.1.190" } else { "10.208.2.190" });
+            let address = json!({
+                "ip": ip, "network_id": at.network_id, "service_id": spec.service_id,
+                "replicas": [at.ip], "backends": [at.ip],
+            });
+            state.dns.service_addresses.push(serde_json::from_value(address).unwrap());
+        }
+        state
+    };
+    let backends = |world: &World| -> Vec<String> {
+        world.desired.dns.service_addresses.iter().map(|it| format!("{} {:?}", it.ip, it.backends)).collect()
+    };
+    let (before, own) = (with_stable_addresses(before()), with_stable_addresses(restored()));
+    let mut world = host(&before, &own);
+    assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.3]", "10.208.2.190 [10.208.4.4]"]);
+
+    world.containers().clear();
+    tell(&mut world, &before, &own);
+    assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.2]"]);
+}
+
+#[test]
 fn state_7_after_a_reboot_what_nobody_names_is_started_and_nothing_takes_its_volume() {
     let mut world = host(&before(), &restored());
     world.containers().iter_mut().for_each(|one| one.state = ContainerState::Exited);
