@@ -9,7 +9,7 @@ import projects
 from grounds import ENGINES, OneHost, on_each_engine
 from plane import join
 from private_registry import PrivateRegistry
-from world import check, equal, full_only, wait_for
+from world import check, equal, full_only, starts_first, wait_for
 
 NGINX = """user root; pid /tmp/nginx.pid; error_log stderr; events {}
 http { access_log off; server { listen 80; location / { proxy_pass http://backend; } } }
@@ -65,6 +65,7 @@ def foreign_cache(host):
 
 @full_only
 @on_each_engine
+@starts_first
 def test_h62_soak_of_builds_and_a_moving_tag_fails_no_request_and_never_fills_the_disk(world, engine):
     # Thirty rounds write more than the disk holds.
     rounds = int(os.environ.get("SOAK_ROUNDS", "100" if engine == ENGINES[-1] else "30"))
