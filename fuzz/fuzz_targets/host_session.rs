@@ -2,6 +2,7 @@
 //! spins, whatever is sent can be read by the other side, and no state is applied twice or backwards.
 #![no_main]
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use host_proto::agent::{self, Failure};
@@ -37,8 +38,8 @@ fn hello() -> Hello {
 
 /// Cuts the next event out of the input: what kind, and its bytes.
 fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let [kind, length, rest @ ..] = *input else { return None };
-    let (event, rest) = rest.split_at(usize::from(*length).min(rest.len()));
+    let [kind, high, low, rest @ ..] = *input else { return None };
+    let (event, rest) = rest.split_at(usize::from(u16::from_be_bytes([*high, *low])).min(rest.len()));
     *input = rest;
     Some((*kind, event))
 }
@@ -46,6 +47,7 @@ fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
 struct Host {
     session: agent::Session,
     applied: Option<Mark>,
+    sent: VecDeque<String>,
 }
 
 impl Host {
@@ -58,6 +60,7 @@ impl Host {
             match output {
                 agent::Output::Send(text) => {
                     Frame::<ToServer>::decode(&text).expect("we write messages");
+                    self.sent.push_back(text);
                     self.session.handle(now, agent::Input::Sent);
                 }
                 agent::Output::Hello => self.session.handle(now, agent::Input::Hello(Box::new(hello()))),
@@ -80,7 +83,12 @@ impl Host {
     }
 }
 
-fn drive_server(session: &mut server::Session, now: Moment, input: server::Input) {
+fn drive_server(
+    session: &mut server::Session,
+    sent: &mut VecDeque<String>,
+    now: Moment,
+    input: server::Input,
+) {
     session.handle(now, input);
     let mut outputs = 0;
     while let Some(output) = session.poll_output() {
@@ -89,6 +97,7 @@ fn drive_server(session: &mut server::Session, now: Moment, input: server::Input
         match output {
             server::Output::Send(text) => {
                 Frame::<ToAgent>::decode(&text).expect("we write messages");
+                sent.push_back(text);
                 session.handle(now, server::Input::Sent);
             }
             server::Output::Hello(_) => {
@@ -117,11 +126,18 @@ fn drive_server(session: &mut server::Session, now: Moment, input: server::Input
 
 fuzz_target!(|input: &[u8]| {
     let mut now = Moment(0);
-    let mut host = Host { session: agent::Session::new(agent::Settings::default(), 1), applied: None };
+    let mut host = Host {
+        session: agent::Session::new(agent::Settings::default(), 1),
+        applied: None,
+        sent: VecDeque::new(),
+    };
     let mut server = server::Session::new(now, server::Settings::default());
-    let mut input = input;
+    let (mut input, mut sent) = (input, VecDeque::new());
     while let Some((kind, bytes)) = next(&mut input) {
         let text = || String::from_utf8_lossy(bytes).into_owned();
+        // An empty event delivers the peer's oldest message, so that a run without a corpus gets past the handshake.
+        let message =
+            |queue: &mut VecDeque<String>| queue.pop_front_if(|_| bytes.is_empty()).unwrap_or_else(text);
         match kind % 10 {
             0 => host.handle(now, agent::Input::Start),
             1 => host.handle(now, agent::Input::Connected),
@@ -140,15 +156,15 @@ fuzz_target!(|input: &[u8]| {
             5 => {
                 if let Some(deadline) = server.poll_timeout() {
                     now = now.max(deadline);
-                    drive_server(&mut server, now, server::Input::Timer);
+                    drive_server(&mut server, &mut sent, now, server::Input::Timer);
                     assert!(server.poll_timeout().is_none_or(|next| next > now), "it spins");
                 }
             }
-            6 => drive_server(&mut server, now, server::Input::Changed),
-            7 => drive_server(&mut server, now, server::Input::Text(text())),
+            6 => drive_server(&mut server, &mut sent, now, server::Input::Changed),
+            7 => drive_server(&mut server, &mut sent, now, server::Input::Text(message(&mut host.sent))),
             8 if kind > 200 => server = server::Session::new(now, server::Settings::default()),
-            8 => drive_server(&mut server, now, server::Input::Probe),
-            _ => host.handle(now, agent::Input::Text(text())),
+            8 => drive_server(&mut server, &mut sent, now, server::Input::Probe),
+            _ => host.handle(now, agent::Input::Text(message(&mut sent))),
         }
     }
 });
