@@ -182,6 +182,8 @@ pub(super) struct Offering<T = ConfigOffer> {
     pub(super) wanted: bool,
     /// When it was sent last; `None` before the first time.
     sent_at: Option<Moment>,
+    /// Until when it is held back because the agent's status is awaited.
+    pub(super) held_until: Option<Moment>,
 }
 
 /// The pause after the offer was sent for the `times`-th time.
@@ -191,7 +193,8 @@ fn pause(times: u8) -> Duration {
 
 impl<T: Hashed> Offering<T> {
     pub(super) fn new(offer: Arc<T>, reported: Option<&[u8]>) -> Self {
-        let mut offering = Self { offer, state: OfferState::Due, wanted: true, sent_at: None };
+        let mut offering =
+            Self { offer, state: OfferState::Due, wanted: true, sent_at: None, held_until: None };
         if reported == Some(offering.offer.digest()) {
             offering.state = OfferState::Settled { times: 0 };
         }
@@ -213,7 +216,7 @@ impl<T: Hashed> Offering<T> {
         let Attempts { offer, times, sent_at } = carried;
         let state =
             if times > REPETITIONS { OfferState::GivenUp } else { OfferState::Sent { times, next: now } };
-        Self { offer, state, wanted: false, sent_at: Some(sent_at) }
+        Self { offer, state, wanted: false, sent_at: Some(sent_at), held_until: None }
     }
 
     /// The agent said which hash it holds.
@@ -272,7 +275,7 @@ impl<T: Hashed> Offering<T> {
     /// When to look again without being told anything.
     pub(super) fn timeout(&self) -> Option<Moment> {
         match self.state {
-            OfferState::Sent { next, .. } => Some(next),
+            OfferState::Sent { next, .. } => Some(next).max(self.held_until),
             _ => None,
         }
     }

@@ -346,20 +346,23 @@ impl ServerSession {
     }
 
     fn due_config(&mut self, now: Moment, settings: &SessionSettings) -> Option<Arc<ConfigOffer>> {
-        let able = self.takes_offers()
-            && settings.capabilities.has(wire::ServerCapabilities::OffersRemoteConfig)
-            && !self.status_may_come(now, settings);
+        let able =
+            self.takes_offers() && settings.capabilities.has(wire::ServerCapabilities::OffersRemoteConfig);
+        let held_until = self.status_awaited_until(now, settings);
         let offering = self.offering.as_mut().filter(|offering| able && offering.wanted)?;
-        offering.is_due(now).then(|| offering.offer.clone())
+        offering.held_until = held_until;
+        (held_until.is_none() && offering.is_due(now)).then(|| offering.offer.clone())
     }
 
-    /// Whether the agent may hold the offer already and be about to say so: it was running before we first heard it,
-    /// and the full state that we ask for will tell. Not waited for longer than for that.
-    fn status_may_come(&self, now: Moment, settings: &SessionSettings) -> bool {
-        let Knowledge::Missing { asked } = self.knowledge else { return false };
-        self.config_hash.is_none()
+    /// When the wait for the agent's status ends, if there is one. An agent that ran before this session may already
+    /// have the offered configuration, which the requested full state will show.
+    fn status_awaited_until(&self, now: Moment, settings: &SessionSettings) -> Option<Moment> {
+        let Knowledge::Missing { asked } = self.knowledge else { return None };
+        let until = asked.unwrap_or(now) + settings.full_state_pause;
+        let is_awaited = self.config_hash.is_none()
             && self.capabilities.has(wire::AgentCapabilities::ReportsRemoteConfig)
-            && asked.is_none_or(|asked| now.since(asked) < settings.full_state_pause)
+            && (asked.is_none() || now < until);
+        is_awaited.then_some(until)
     }
 
     /// ReportFullState once, and again only after a pause (S4).

@@ -296,3 +296,20 @@ fn s40_nothing_is_offered_while_an_agent_that_was_running_may_be_about_to_say_th
     silent.receive(&Report::bare(0));
     assert_eq!(silent.send(30), Some(true), "who never answers is offered it all the same");
 }
+
+#[test]
+fn a_repetition_that_waits_for_the_full_state_times_out_when_the_wait_ends() {
+    let mut first = Server::over(Transport::WebSocket);
+    first.session.offer_config(Some(offer("a: 1")));
+    assert_eq!(first.send(1), Some(true));
+    let waiting = || {
+        let mut server = first.come_back(100, &Report::bare(0), offer("a: 1"));
+        assert_eq!(server.send(100), Some(false));
+        assert_eq!(server.session.poll_timeout(), Some(Moment(130_000)));
+        server
+    };
+    assert_eq!(waiting().send(130), Some(true));
+    let mut answered = waiting();
+    answered.receive(&Report::full(0).config_status(b"old", Status::Applied));
+    assert_eq!(answered.send(101), Some(true), "the status ends the wait");
+}
