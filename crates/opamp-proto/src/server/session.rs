@@ -74,6 +74,8 @@ pub struct ServerSession {
     sequence: Sequence,
     lockstep: Lockstep,
     knowledge: Knowledge,
+    /// A gap followed the last ReportFullState, so the request or its response may be lost.
+    gap_since_asked: bool,
     transport: Transport,
     /// Whether the agent has had our capabilities on this connection (SCAP-3).
     greeted: bool,
@@ -99,6 +101,7 @@ impl ServerSession {
             sequence: Sequence::new(),
             lockstep: Lockstep::new(),
             knowledge: Knowledge::Missing { asked: None },
+            gap_since_asked: false,
             transport,
             greeted: false,
             answer_owed: false,
@@ -237,12 +240,14 @@ impl ServerSession {
             self.knowledge = Knowledge::Complete;
             return;
         }
+        self.gap_since_asked |= step == Step::Gap;
+        let may_be_response = !self.gap_since_asked && message.part(Part::Description).is_some();
         match (self.knowledge, step) {
             (Knowledge::Complete, Step::Gap | Step::Again) => {
                 self.knowledge = Knowledge::Missing { asked: None };
             }
-            (Knowledge::Missing { asked: Some(_) }, _) if message.part(Part::Description).is_some() => {
-                self.knowledge = Knowledge::Complete;
+            (Knowledge::Missing { asked: Some(_) }, _) if may_be_response => {
+                self.knowledge = Knowledge::Complete
             }
             _ => {}
         }
@@ -379,6 +384,7 @@ impl ServerSession {
         let due = asked.is_none_or(|asked| now.since(asked) >= pause);
         if due {
             self.knowledge = Knowledge::Missing { asked: Some(now) };
+            self.gap_since_asked = false;
         }
         due
     }

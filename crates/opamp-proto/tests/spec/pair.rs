@@ -429,3 +429,12 @@ fn seq_3_an_agent_that_restarted_is_not_asked_for_what_it_has_just_said() {
         assert_eq!(full, 2, "on {transport:?}");
     }
 }
+
+#[test]
+fn a_description_after_a_gap_is_not_taken_for_the_requested_full_state() {
+    use Happening as H;
+    // APPLYING arrives late, after APPLIED, and the request for the full state that it causes is lost.
+    let applying = [H::Describe(1), H::Offer(0), H::ToServer(1), H::ToAgent(1), H::Break { late: true }];
+    let applied = [H::ToServer(1), H::ToAgent(1), H::Applied, H::ToServer(2), H::Twice, H::Describe(0)];
+    comes_to_agree(Transport::WebSocket, &[&applying[..], &applied].concat()).unwrap();
+}
