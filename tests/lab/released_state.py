@@ -11,11 +11,12 @@ from collections.abc import Iterable
 
 import peers
 import projects
+import released_sources
 import released_stores
 import surface
 from grounds import OneHost
 from plane import AGENT, Plane
-from world import Child, World, check
+from world import Child, World, check, wait_for
 
 HOST_FILES = ("/etc/machine-id", "/etc/5050/agent.json", "/var/lib/5050/state.cache")
 # Each list, and the fields of its items that a restart must not change.
@@ -29,7 +30,7 @@ LISTS = {
     "tokens": ("id", "label"),
     "users": ("name", "role"),
 }
-# The same for API routes. The oldest release has no record of these.
+# The same for API routes. A fixture has only those that were listed when it was recorded.
 ROUTES = {
     "backups": ("id", "project", "volume", "sha256", "state"),
     "config-secrets": ("name", "version"),
@@ -37,6 +38,7 @@ ROUTES = {
     "images": ("digest", "repository", "tags"),
     "packages": ("name", "type"),
     "registries": ("registry", "username"),
+    "sources": ("name", "synced_commit"),
 }
 
 
@@ -83,11 +85,14 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
     agent = start_agent(plane)
     plane.api("POST", "/api/v1/configs", {"name": "web", "message": "first", "files": [{"name": "a.yaml", "body": "level: info\n"}]})
-    plane.api("POST", "/api/v1/assignments", {"config": "web", "selector": "service.name=web"})
+    plane.api("POST", "/api/v1/assignments", {"config": "web", "selector": "service.name=web", "strategy": {"soak_seconds": 0}})
     plane.until("web", "to apply its configuration", lambda it: it["config"]["state"] == "in sync")
     save_context(plane)
     released_stores.record_hosting(plane)
     revoked_token = released_stores.record_fleet(plane)
+    sources = released_sources.record(plane)
+    # An unfinished rollout would soak again in each test, and withhold its revision from new agents.
+    wait_for("the rollouts", lambda: all(it["state"] == "done" for it in plane.api("GET", "/api/v1/assignments")["items"]), pause=0.2)
 
     write(fixtures / "cli.txt.gz", "\n".join(surface.cli()))
     write(fixtures / "metrics.txt", "\n".join(sorted(surface.metrics(plane))))
@@ -96,6 +101,7 @@ def record(world: World, fixtures: pathlib.Path) -> None:
         "credentials": plane.first,
         "inventory": inventory(plane, LISTS | ROUTES),
         "revoked_token": revoked_token,
+        "sources": sources,
         "volume_content": ground.inside("shop", "db", "cat", "/data/id"),
     }
     (world.folder / "expected.json").write_text(json.dumps(expected))
@@ -107,7 +113,7 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     for file in HOST_FILES:
         shutil.copy(ground.host.path(file), world.folder / "host" / pathlib.Path(file).name)
     with tarfile.open(fixtures / "state.tar.gz", "w:gz") as archive:
-        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "edge", "supervisor", "expected.json"):
+        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "edge", "supervisor", "repository", "expected.json"):
             archive.add(world.folder / name, name)
         # The migration marks the data directory, so it comes after that is archived.
         released_stores.record_postgres(plane)

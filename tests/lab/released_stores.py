@@ -92,9 +92,9 @@ def start_supervisor(world: World, lab: Any, token: str, storage: str = "supervi
     return child
 
 
-def until_loaded(world: World, storage: str = "supervisor") -> None:
+def until_loaded(world: World, storage: str = "supervisor", text: str = f"key {SECRET}\n") -> None:
     file = world.folder / f"{storage}.loaded"
-    wait_for(f"the configuration of {storage}", lambda: file.exists() and file.read_text() == f"key {SECRET}\n")
+    wait_for(f"the configuration of {storage}", lambda: file.exists() and file.read_text() == text)
 
 
 def record_hosting(plane: Plane) -> None:
@@ -125,7 +125,7 @@ def record_fleet(plane: Plane) -> str:
 
     plane.must("configs", "secrets", "set", "KEY", text=SECRET)
     plane.api("POST", "/api/v1/configs", {"name": "app", "message": "first", "files": [{"name": "app.conf", "body": "key ${secret:KEY}\n"}]})
-    plane.api("POST", "/api/v1/assignments", {"config": "app", "selector": "role=app"})
+    plane.api("POST", "/api/v1/assignments", {"config": "app", "selector": "role=app", "strategy": {"soak_seconds": 0}})
     supervisor = start_supervisor(world, plane.lab, plane.enrolment)
     plane.until("supervisor", "to apply its configuration", lambda it: it["config"]["state"] == "in sync", 60)
     until_loaded(world)

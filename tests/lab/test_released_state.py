@@ -11,6 +11,7 @@ import time
 
 import high_availability
 import projects
+import released_sources as sources
 import released_stores as stores
 import surface
 import wire
@@ -22,6 +23,8 @@ from world import check, equal, wait_for
 
 # The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
 WITH_STORES = surface.RELEASES[1:]
+# The first two had no stored project sources, Git sources or variables.
+WITH_SOURCES = surface.RELEASES[2:]
 
 
 def for_releases(releases):
@@ -113,6 +116,46 @@ def check_sealed(plane, host):
     check(environments() == before and all("QUEUE=orders" in it for it in before), "the environment of a new container")
 
 
+def check_redeploy(plane, host):
+    """The project's files are not in the fixture, so all that the container gets comes from the stored source."""
+    plane.must("projects", "redeploy", "notes", "--set", "STATE=final", "--yes")
+    (note,) = host.engine.containers(label=["muster.service_name=note"], status=["running"])
+    environment = host.engine.inspect(note["Id"])["Config"]["Env"]
+    equal({"AUTHOR=ann", "FORMAT=text", "TOPIC=releases", "STATE=final"} - set(environment), set(), "missing variables")
+    for path in ("/note.txt", "/style.txt", "/run/secrets/pin"):
+        equal(host.run("docker", "exec", note["Id"], "cat", path)[1], sources.NOTES_FILES[f"{pathlib.Path(path).stem}.txt"], path)
+
+
+def check_assignments_and_variables(plane, expected):
+    """A later release may add fields to a strategy."""
+    found = sources.assignments(plane)
+    for config, settings in expected["sources"]["assignments"].items():
+        equal({field: found[config].get(field) for field in settings}, settings, f"the assignment of {config}")
+    stores.start_supervisor(plane.world, plane.lab, plane.enrolment, "gateway")
+    stores.until_loaded(plane.world, "gateway", sources.RENDERED)
+
+
+def check_sources(plane, expected):
+    """Exports the project, renders the stored revisions, and pushes with the stored hook secret and Git token."""
+    exported = plane.world.folder / "exported"
+    plane.must("projects", "export", "notes", exported)
+    for name, text in {"compose.yaml": sources.NOTES, "note.env": sources.NOTES_FILES["note.env"]}.items():
+        equal((exported / name).read_text(), text, f"the exported {name}")
+    check("releases" in plane.must("projects", "variables", "notes", "--show-values"), "the project variable")
+    check_assignments_and_variables(plane, expected)
+
+    repository = sources.serve_repository(plane)
+    variables = "fleet/muster-variables.yaml"
+    head = sources.commit(repository, {variables: (repository / variables).read_text().replace("variables:", "variables:\n  sample: 25")})
+    with contextlib.closing(plane.link()) as link:
+        headers = {"x-gitlab-token": expected["sources"]["hook_secret"], "content-type": "application/json"}
+        link.request("POST", "/api/v1/sources/fleet/hook", json.dumps({"ref": "refs/heads/main"}), headers)
+        status = link.getresponse().status
+    check(200 <= status < 300, f"the push hook answered {status}")
+    stores.until_loaded(plane.world, "gateway", sources.RENDERED.replace("10", "25"))
+    wait_for("the new commit", lambda: plane.api("GET", "/api/v1/sources/fleet")["commit"] == head, pause=0.2)
+
+
 @for_releases(surface.RELEASES)
 def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
     # The stored releases pin the image IDs of Docker's classic store.
@@ -149,6 +192,9 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
     if release in WITH_STORES:
         check_volumes(plane, host, expected)
+    if release in WITH_SOURCES:
+        check_redeploy(plane, host)
+        check_sources(plane, expected)
 
 
 @for_releases(WITH_STORES)
@@ -179,7 +225,21 @@ def test_compat_released_postgresql_database_and_shared_blob_store(world, releas
     sqlite = (world.folder / "plane-data").rename(world.folder / "sqlite")
     (world.folder / "plane-data").mkdir(mode=0o700)
     (sqlite / "master.key").rename(world.folder / "plane-data/master.key")
-    check_blobs_and_secrets(start_server(world, ground, expected, *stores.postgres_flags(world, postgres)))
+    plane = start_server(world, ground, expected, *stores.postgres_flags(world, postgres))
+    check_blobs_and_secrets(plane)
+    if release in WITH_SOURCES:
+        check_sources(plane, expected)
+
+
+@for_releases(WITH_SOURCES)
+def test_compat_released_manifest_and_variables_file_mean_the_same_to_a_new_server(world, release):
+    expected = unpack(world, release)
+    (world.folder / "plane-data").rename(world.folder / "unused")
+    plane = Plane(world, lab(world, 1, "none"))
+    sources.serve_repository(plane)
+    sources.add_source(plane)
+    sources.until_synced(plane, expected["sources"]["commit"])
+    check_assignments_and_variables(plane, expected)
 
 
 @for_releases(surface.RELEASES)
@@ -193,3 +253,5 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
     plane = start_server(world, lab(world, 1, "none"), without_backup_files(expected), "--key-file", key)
     if release in WITH_STORES:
         check_blobs_and_secrets(plane)
+    if release in WITH_SOURCES:
+        check_sources(plane, expected)
