@@ -24,6 +24,7 @@ def project(version):
     deploy: {{replicas: 2}}
     x-muster:
       update_order: start_first
+      share_volumes: true
       jobs:
         migrate:
           pre_deploy: true

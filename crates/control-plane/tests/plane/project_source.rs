@@ -127,7 +127,7 @@ async fn a_redeployment_skips_files_that_were_rolled_back_and_gets_no_new_host_a
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_stop_and_start_keep_the_volume_and_the_replica_count() {
     const APP: &str = "services:
-  db: {image: 'db:1', volumes: ['data:/data'], deploy: {replicas: 2}}
+  db: {image: 'db:1', volumes: ['data:/data'], deploy: {replicas: 2}, x-muster: {share_volumes: true}}
   agent: {image: 'agent:1', deploy: {mode: global}}
 volumes: {data: {}}";
     let dir = tempfile::tempdir().unwrap();

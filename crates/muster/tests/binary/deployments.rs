@@ -182,24 +182,34 @@ fn going_back_leaves_out_releases_that_never_served() {
 }
 
 #[test]
-fn replicas_that_share_a_volume_are_warned_of() {
+fn replicas_share_a_volume_only_with_share_volumes_and_a_warning() {
     let world = World::new();
     let place = &world.place;
-    let compose = |count: u32| {
-        let service = format!("{{image: 'db:1', volumes: ['data:/data'], deploy: {{replicas: {count}}}}}");
+    let compose = |count: u32, share: bool| {
+        let options = format!("deploy: {{replicas: {count}}}, x-muster: {{share_volumes: {share}}}");
+        let service = format!("{{image: 'db:1', volumes: ['data:/data'], {options}}}");
         write(
             place,
             "compose.yaml",
             &format!("name: shop\nservices:\n  db: {service}\nvolumes: {{data: {{}}}}\n"),
         );
     };
-    compose(1);
+    compose(1, false);
     let (code, _, said) = run(place, &["deploy", "--yes"]);
     assert!(code == 0 && !said.contains("share"), "{code} {said}");
+    compose(2, false);
+    for command in [&["services", "scale", "shop/db=2", "--yes"][..], &["deploy", "--yes"]] {
+        let (code, output, errors) = run(place, command);
+        let is_named = format!("{output}{errors}").contains("db: 2 replicas would write to `data`");
+        assert!(code != 0 && is_named, "{code} {output} {errors}");
+    }
+    assert_eq!(world.seen.lock().unwrap().last().replicas.len(), 1);
+    compose(1, true);
+    good(place, &["deploy", "--yes"]);
     let words = "its 3 replicas share the volume data, which is on h1: all of them run there";
     let (code, _, said) = run(place, &["services", "scale", "shop/db=3", "--dry-run"]);
     assert!(code == 0 && said.contains(&format!("warning: shop/db: {words}")), "{code} {said}");
-    compose(3);
+    compose(3, true);
     let (code, _, said) = run(place, &["diff"]);
     assert!(code == 0 && said.contains(&format!("warning: db: {words}")), "{code} {said}");
     world.server.stop();

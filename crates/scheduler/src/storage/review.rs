@@ -57,6 +57,7 @@ pub fn review(
         review.anonymous_volumes(one);
         let Some(release) = one.release else { continue };
         review.empty_volumes(one, release);
+        review.concurrent_replicas(one.service, release);
         for view in &one.hosts {
             review.moved_paths(one.service, release, view);
             review.other_writers(one.service, release, view);
@@ -301,6 +302,28 @@ impl<'a> Review<'a> {
                     "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
                 ));
             }
+        }
+    }
+
+    /// Two database servers on one directory corrupt it, so a replica count alone does not permit sharing. Replicas that
+    /// already share their data may go on, and uploaded files are content that the user has a copy of.
+    fn concurrent_replicas(&mut self, service: &Service, release: &Release) {
+        let (spec, count) = (&release.spec, release.spec.scale.count());
+        if count < 2 || spec.one_shot || spec.placement.share_volumes {
+            return;
+        }
+        let sharing = self.current(service).filter(|it| it.spec.scale.count() > 1);
+        for Written { mount, storage, .. } in written(self.world, release, None) {
+            let upload = mount.bind_subpath().and_then(|it| spec.container.uploads.get(it));
+            if writes(self.world, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
+                continue;
+            }
+            self.findings.refusals.push(format!(
+                "{}: {count} replicas would write to `{}` at the same time, which corrupts a database; run one replica, \
+                 mount it read-only, or set x-muster.share_volumes if the application supports concurrent writers",
+                service.name,
+                source(mount)
+            ));
         }
     }
 

@@ -223,3 +223,25 @@ fn a_running_replica_decides_where_its_anonymous_volumes_are() {
     fleet.world.replicas[0].phase = Phase::Removing;
     assert_eq!(home_use_and_mount(&fleet), (Some(1), true, false));
 }
+
+#[test]
+fn several_replicas_write_the_same_data_only_if_the_file_says_so_or_they_already_do() {
+    for (before, after, refusals) in [
+        (&["db data:/d"][..], "db data:/d replicas=2", 1),
+        (&[], "db data:/d replicas=2", 1),
+        (&["db data:/d replicas=0"], "db data:/d replicas=2", 1),
+        (&["db external:/d"], "db external:/d replicas=2", 1),
+        (&["db /srv/pg:/d"], "db /srv/pg:/d replicas=2", 1),
+        (&["db ./data:/d"], "db ./data:/d replicas=2", 1),
+        (&["db logs:/l replicas=2"], "db logs:/l data:/d replicas=2", 1),
+        (&["db data:/d replicas=2"], "db data:/d replicas=3", 0),
+        (&["db data:/d"], "db data:/d replicas=2 share_volumes", 0),
+        (&[], "db data:/d:ro ./site:/www ./app.conf:/c /run/app.sock:/s replicas=2", 0),
+    ] {
+        let found = running(before).review(&[after], 0, &[]).refusals;
+        assert_eq!(found.len(), refusals, "{before:?} to {after}: {found:?}");
+        assert!(
+            found.iter().all(|it| it.contains("2 replicas would write to") && it.contains("share_volumes"))
+        );
+    }
+}
