@@ -7,6 +7,8 @@ use model::hosting::{Phase, Release, Replica};
 
 /// A replica without a check is ready when it has run for so long: one that ends at once is not.
 pub const SETTLE_MS: u64 = 3_000;
+/// Uptime that an update without a health check needs on one replica before the previous release is given up.
+pub const PROBATION_MS: u64 = 10_000;
 /// A container that cannot be made or started has failed after so long: some reasons pass by themselves.
 pub const GIVE_UP_MS: u64 = 8_000;
 /// So many restarts in its first life are a failure.
@@ -47,6 +49,11 @@ pub fn deadline_ms(release: &Release) -> u64 {
 
 /// Judges a replica that is starting.
 pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
+    judge_with_uptime(replica, release, SETTLE_MS, now)
+}
+
+/// Like [`judge`], but a replica without a health check must have been running for `uptime_ms`.
+pub fn judge_with_uptime(replica: &Replica, release: &Release, uptime_ms: u64, now: UnixMillis) -> Verdict {
     let deadline = later(replica.phase_since, deadline_ms(release));
     let Some(report) = &replica.report else {
         return until(deadline, now, || "its host did not report that it started".to_owned());
@@ -73,8 +80,15 @@ pub fn judge(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
         ReplicaState::Running => match report.health {
             HealthState::Healthy => Verdict::Ready,
             HealthState::None => {
-                let settled = later(since, SETTLE_MS);
-                if now >= settled { Verdict::Ready } else { Verdict::NotYet { look_at: settled } }
+                let settled = later(since, uptime_ms);
+                if now >= settled {
+                    Verdict::Ready
+                } else if report.restarts > RESTARTS {
+                    // Docker restarts a container so quickly that the host may only ever see it running.
+                    Verdict::Failed(with_lines(ended(report), report))
+                } else {
+                    Verdict::NotYet { look_at: settled }
+                }
             }
             HealthState::Starting | HealthState::Unhealthy | HealthState::Unknown => {
                 until(deadline, now, || not_in_time(report))

@@ -3,6 +3,7 @@
 //! time and remembers nothing, so a server that starts again goes on where the last one was.
 
 mod advance;
+mod probation;
 mod relocate;
 mod settle;
 mod stall;

@@ -422,7 +422,7 @@ fn new_ports_are_open_when_their_host_has_applied_them_and_not_after_a_time() {
 fn what_is_done_is_reached_through_its_ports_and_a_silent_host_is_not_waited_for_without_end() {
     for answers in [true, false] {
         let mut sim = Sim::new();
-        let page = |image| spec(image).order(Order::StopFirst).port(8080, 80);
+        let page = |image| spec(image).checked().order(Order::StopFirst).port(8080, 80);
         sim.deploy(&[("web", page("web:1"))]);
         sim.finish();
         sim.deploy(&[("web", page("web:2"))]);

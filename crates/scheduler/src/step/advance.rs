@@ -5,7 +5,7 @@ use model::hosting::{Phase, Release, Replica};
 use model::service::{Condition, Order, Scale};
 
 use super::settle::opening;
-use super::{AWAITED, Change, DRAIN, DRAIN_PATIENCE, Failures, Look, Step};
+use super::{AWAITED, Change, DRAIN, DRAIN_PATIENCE, Failures, Look, Step, probation};
 use crate::adoption::{self, Progress};
 use crate::canary::{self, Canary};
 use crate::judge::{Verdict, judge, judge_prepared};
@@ -18,6 +18,9 @@ impl Look<'_> {
         let replicas: Vec<&Replica> = self.replicas().collect();
         for replica in &replicas {
             self.go_on(step, failed, replica);
+        }
+        if let Verdict::Failed(why) = probation::verdict(self.world, &self.service.id, self.now) {
+            failed.entry(self.service.id.clone()).or_insert(why);
         }
         match self.wanted.release {
             Some(release) => {
@@ -117,7 +120,13 @@ impl Look<'_> {
             }
             return;
         }
-        match judge(replica, release, self.now) {
+        let verdict = match judge(replica, release, self.now) {
+            Verdict::Ready if self.replaces(replica) => {
+                probation::verdict(self.world, &self.service.id, self.now)
+            }
+            verdict => verdict,
+        };
+        match verdict {
             Verdict::Ready if Canary::of(self.world, &self.service.id).is_some() => {
                 step.look_at(self.now.after(canary::INTERVAL));
             }

@@ -13,7 +13,7 @@ use model::hosting::{
 };
 use model::service::Port;
 
-use super::{Change, Failures, Step};
+use super::{Change, Failures, Step, probation};
 use crate::judge::{GIVE_UP_MS, takes_traffic};
 use crate::world::{HostView, Presence, age_ms, gone};
 
@@ -161,6 +161,7 @@ fn running(world: &ProjectWorld, hosts: &[HostView], failed: &Failures, now: Uni
                 .or_else(|| of(leading(world, hosts, item, now), "its ports to be routed to it"))
                 .or_else(|| of(closing(world, hosts, item, now), "its networks to be isolated"))
                 .or_else(|| of(stopping(world, hosts, item, now), "its old replicas to stop"))
+                .or_else(|| of(probation::until(world, &item.service_id, now), "its new release to stay up"))
         };
         if there && let Some((until, what)) = waits() {
             there = false;

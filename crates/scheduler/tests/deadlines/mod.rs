@@ -42,3 +42,28 @@ fn a_rolling_update_does_not_wait_for_an_adopting_host_to_remove_replicas() {
     assert_eq!(sim.state(), DeploymentState::Done);
     assert_eq!(sim.images_in("web", Phase::Serving), ["web:2", "web:2"]);
 }
+
+#[test]
+fn an_update_without_a_health_check_that_crashes_after_seconds_is_rolled_back() {
+    for (order, count, restarted) in [
+        (Order::StartFirst, 1, true),
+        (Order::StartFirst, 1, false),
+        (Order::StartFirst, 3, true),
+        (Order::StopFirst, 1, true),
+        (Order::StopFirst, 1, false),
+        (Order::StopFirst, 3, true),
+    ] {
+        let mut sim = Sim::new();
+        sim.deploy(&[("web", spec("web:1").times(count).order(order))]);
+        sim.finish();
+        let before = sim.ids("web");
+        sim.fate("web:2", Fate::CrashesLate { restarted });
+        sim.deploy(&[("web", spec("web:2").times(count).order(order))]);
+        sim.finish();
+        let case = format!("{order:?} {count} {restarted}: {}", sim.reason());
+        assert_eq!(sim.state(), DeploymentState::RolledBack, "{case}");
+        assert!(sim.reason().starts_with("web: it exited with code 3"), "{case}");
+        assert_eq!(sim.images_in("web", Phase::Serving), vec!["web:1"; before.len()], "{case}");
+        assert!(order == Order::StopFirst || sim.ids("web") == before, "old replicas were replaced; {case}");
+    }
+}

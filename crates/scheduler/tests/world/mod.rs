@@ -39,6 +39,10 @@ pub(crate) enum Fate {
     Job(i64),
     /// Works once its image is there, after five minutes.
     SlowPull,
+    /// Exits with code 3 after six seconds, and is restarted at once if `restarted`.
+    CrashesLate {
+        restarted: bool,
+    },
 }
 
 impl Fate {
@@ -437,6 +441,10 @@ impl Sim {
                 (_, Some(Fate::Exits)) => {
                     (ReplicaState::Restarting, HealthState::None, u64::try_from(age / 1000).unwrap())
                 }
+                (_, Some(Fate::CrashesLate { restarted })) if restarted || age < 6000 => {
+                    (ReplicaState::Running, HealthState::None, u64::try_from(age / 6000).unwrap())
+                }
+                (_, Some(Fate::CrashesLate { .. })) => (ReplicaState::Exited, HealthState::None, 0),
                 (_, Some(Fate::NeverHealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
                 (_, Some(Fate::Unhealthy)) if age > 3000 => {
                     (ReplicaState::Unhealthy, HealthState::Unhealthy, 0)
@@ -453,7 +461,11 @@ impl Sim {
                 container_id: made.then(|| replica.id.to_string()),
                 health: state.1,
                 restarts: state.2,
-                exit_code: if let Some(Fate::Job(code)) = fate { Some(code) } else { None },
+                exit_code: match fate {
+                    Some(Fate::Job(code)) => Some(code),
+                    Some(Fate::CrashesLate { .. }) => Some(3),
+                    _ => None,
+                },
                 ..ReplicaReport::of(ids, "", state.0)
             };
             if replica.report.as_ref() != Some(&report) {
