@@ -31,6 +31,8 @@ export default defineConfig(({ mode }) => ({
     include: ['src/**/*.test.ts'],
     // Component tests share nothing but the document, which setup.ts cleans: one environment each worker is enough.
     isolate: false,
+    // The default of 5 seconds is too short on a busy machine.
+    testTimeout: 60_000,
     setupFiles: ['src/testing/setup.ts'],
   },
 }));

@@ -44,6 +44,8 @@ const SANDBOX_CASES = [
   configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
+/** Playwright limits each wait, but not page.evaluate() or a case's own requests and loops. */
+const CASE_TIMEOUT_MS = Number(process.env.BROWSER_CASE_TIMEOUT_MS ?? (FULL ? 60 : 15) * 60_000);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');
 const select = (cases) => cases.filter(([name]) => pattern.test(name));
 const results = [];
@@ -61,15 +63,21 @@ function collectErrors(page, refusals = []) {
   return errors;
 }
 
+function withTimeout(promise, ms) {
+  let timer;
+  const expired = new Promise((_, reject) => (timer = setTimeout(() => reject(new Error(`timed out after ${ms / 1000} s`)), ms)));
+  return Promise.race([promise, expired]).finally(() => clearTimeout(timer));
+}
+
 async function runCase(browser, [name, body, options = {}], server) {
   const started = Date.now();
   const page = await openPage(browser, options);
   const errors = collectErrors(page, options.refusals);
-  await body(page, server).catch((error) => errors.unshift(error.stack));
+  await withTimeout(body(page, server), CASE_TIMEOUT_MS).catch((error) => errors.unshift(error.stack));
   results.push(errors.length === 0);
   if (errors.length === 0) console.log(`ok    ${name} (${((Date.now() - started) / 1000).toFixed(1)} s)`);
   else {
-    const text = await page.evaluate(() => document.querySelector('main').innerText.replace(/\s+/g, ' ').slice(0, 1500)).catch(() => '');
+    const text = await withTimeout(page.evaluate(() => document.querySelector('main').innerText.replace(/\s+/g, ' ').slice(0, 1500)), 10_000).catch(() => '');
     console.log([`FAIL  ${name}`, ...errors, `${page.url()}: ${text}`].join('\n').replaceAll('\n', '\n      '));
     if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name.replace(/\W+/g, '-')}.png` }).catch(() => {});
   }
@@ -116,4 +124,5 @@ try {
   await browser.close();
 }
 console.log(`${results.filter(Boolean).length} of ${results.length} browser cases passed`);
-process.exitCode = results.length > 0 && results.every(Boolean) ? 0 : 1;
+// A case that timed out may still be running.
+if (results.length === 0 || !results.every(Boolean)) process.exit(1);

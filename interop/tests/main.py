@@ -15,6 +15,7 @@ import sys
 import time
 import traceback
 
+import time_limit
 import world
 from world import HERE, World
 
@@ -49,20 +50,25 @@ def load(folder):
     return sorted(tests, key=lambda f: not getattr(f, "long", False))
 
 
+def attempt(function, ground):
+    try:
+        function(ground)
+    except world.Failed as failed:
+        where = traceback.extract_tb(failed.__traceback__)
+        lines = [f"{frame.filename.rpartition('/')[2]}:{frame.lineno}" for frame in where[1:]]
+        return f"  {failed}\n  at {' < '.join(reversed(lines))}\n"
+
+
 def run(function):
     if world.stopping.is_set():
         return function.__name__, 0.0, "  not started"
     begun = time.monotonic()
-    problem = None
-    with World(function.__name__) as ground:
-        try:
-            function(ground)
-        except world.Failed as failed:
-            where = traceback.extract_tb(failed.__traceback__)
-            lines = [f"{frame.filename.rpartition('/')[2]}:{frame.lineno}" for frame in where[1:]]
-            problem = f"  {failed}\n  at {' < '.join(reversed(lines))}\n{ground.tails()}"
-        except Exception:  # a fault of the test itself, or of the machine: all of it
-            problem = traceback.format_exc() + ground.tails()
+    ground = World(function.__name__)
+    problem = time_limit.run("the test", time_limit.TEST_SECONDS, lambda: attempt(function, ground))
+    if problem:
+        problem += ground.tails()
+    if cleanup := time_limit.run("the cleanup", time_limit.CLEANUP_SECONDS, ground.close):
+        problem = f"{problem}\n{cleanup}" if problem else cleanup
     return function.__name__, time.monotonic() - begun, problem
 
 
@@ -90,11 +96,12 @@ def main():
                 if problem:
                     print(problem, flush=True)
     finally:
-        world.end_shared()
+        if cleanup := time_limit.run("the cleanup of shared servers", time_limit.CLEANUP_SECONDS, world.end_shared):
+            print(cleanup, flush=True)
     print(f"{(HERE.parent if asked.folder == HERE else asked.folder).name}: {time.monotonic() - begun:.0f} s")
     print(f"{len(chosen) - failed} passed, {failed} failed")
-    return 1 if failed else 0
+    return 1 if failed or cleanup else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    time_limit.exit_runner(main())
